@@ -96,7 +96,7 @@ class EtcdStore:
     lease_id = "0"
 
     def __init__(self, node: sb.Node, serializable: bool, deadline_s: float) -> None:
-        self.http = sb.open_http(node, timeout_s=deadline_s)
+        self.http = self.open_http(node, deadline_s)
         self.serializable = serializable
 
     def get(self, key: str) -> tuple[str | None, int]:
@@ -109,7 +109,7 @@ class EtcdStore:
 
     def read(self, key: str, serializable: bool) -> tuple[str | None, int]:
         """Return the text and its version. A key that does not exist has version 0."""
-        answer = ask(self.http, "kv/range", key=encode(key), serializable=serializable)
+        answer = self.ask("kv/range", key=encode(key), serializable=serializable)
         pairs = answer.get("kvs")  # the gateway omits fields that are empty, zero or false
         if not pairs:
             return None, 0
@@ -117,7 +117,7 @@ class EtcdStore:
 
     def scan(self, first: str, last: str) -> dict[str, tuple[str, int]]:
         """Return the text and the version of every key from `first` to `last`."""
-        answer = ask(self.http, "kv/range", **encode_range(first, last), serializable=self.serializable)
+        answer = self.ask("kv/range", **encode_range(first, last), serializable=self.serializable)
         rows = {}
         for pair in answer.get("kvs", []):
             key = decode(pair["key"])
@@ -132,7 +132,7 @@ class EtcdStore:
 
     def delete(self, key: str) -> bool:
         """Delete, and return whether the key existed."""
-        return "deleted" in ask(self.http, "kv/deleterange", key=encode(key))
+        return "deleted" in self.ask("kv/deleterange", key=encode(key))
 
     def commit(
         self, versions: Mapping[str, int], texts: Mapping[str, str | None], *ranges: tuple[str, str, int]
@@ -156,7 +156,7 @@ class EtcdStore:
             conditions.append(encode_range(first, last) | not_newer)
         writes = [self.encode_write(key, text) for key, text in texts.items()]
 
-        answer = ask(self.http, "kv/txn", compare=conditions, success=writes)
+        answer = self.ask("kv/txn", compare=conditions, success=writes)
         if not answer.get("succeeded"):
             return None
         return int(answer["header"]["revision"])
@@ -169,6 +169,22 @@ class EtcdStore:
 
     def close(self) -> None:
         self.http.close()
+
+    def ask(self, path: str, **body: Any) -> Any:
+        """Send one request on this connection."""
+        return self.decode_keys(ask(self.http, path, **self.encode_keys(body)))
+
+    def open_http(self, node: sb.Node, timeout_s: float) -> HTTPConnectionPool:
+        """Open a connection. A subclass may log in."""
+        return sb.open_http(node, timeout_s=timeout_s)
+
+    def encode_keys(self, request: Any) -> Any:
+        """Return a request as it is sent. A subclass may put a prefix before its keys."""
+        return request
+
+    def decode_keys(self, answer: Any) -> Any:
+        """Undo `encode_keys` in an answer."""
+        return answer
 
 
 class Etcd(sb.KeyValue, sb.Elastic):

@@ -20,7 +20,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.products.key_value import parse_or_describe
 from splitbrain.harness.products.watching import SILENCE_S, WatchingClient
-from splitbrain.system_under_test.etcd import Etcd, ask, decode, encode
+from splitbrain.system_under_test.etcd import Etcd, decode, encode
 
 
 def parse_event(event: Mapping[str, Any]) -> list[Any]:
@@ -70,6 +70,8 @@ def encode_watch(watch: Mapping[str, Any]) -> dict[str, Any]:
 class EtcdWatchingClient(WatchingClient):
     """Sends the operations of the model `watch` to the gateway."""
 
+    _watched_store: Any = None
+
     def parse_response(self, line: Any) -> list[Any] | int:
         """Translate a response into its events. One without events is a bookmark, and becomes its revision."""
         if "result" not in line:  # an error, such as that the member shuts down
@@ -81,12 +83,16 @@ class EtcdWatchingClient(WatchingClient):
             raise sb.Refused("closed")
         if not result.get("events"):
             return int(result["header"]["revision"])
-        return [parse_event(event) for event in result["events"]]
+        events = result["events"]
+        if self._watched_store is not None:
+            events = self._watched_store.decode_keys(events)
+        return [parse_event(event) for event in events]
 
     async def _watch(self, op: Op, store: Any) -> Op:
         """Open a stream. Its first response confirms that, and looks like a bookmark at the member's revision."""
-        http = sb.open_http(self._members[op.node or self._home], timeout_s=SILENCE_S)
-        stream = sb.JsonStream(http, "POST", "/v3/watch", encode_watch(op.value))
+        http = store.open_http(self._members[op.node or self._home], SILENCE_S)
+        self._watched_store = store
+        stream = sb.JsonStream(http, "POST", "/v3/watch", store.encode_keys(encode_watch(op.value)))
         await self._follow(stream)
         revision = self.parse_response(await stream.read())
         if not isinstance(revision, int):
@@ -94,7 +100,7 @@ class EtcdWatchingClient(WatchingClient):
         return op.ok(version=(0, revision))
 
     async def _read_at(self, op: Op, store: Any) -> Op:
-        answer = await self._call(lambda: ask(store.http, "kv/range", key=encode(op.key), revision=op.value))
+        answer = await self._call(lambda: store.ask("kv/range", key=encode(op.key), revision=op.value))
         [pair] = answer.get("kvs", [{}])
         return op.ok(value=parse_value(pair))
 
@@ -137,7 +143,7 @@ class EtcdWatchingClient(WatchingClient):
     async def _send_write(self, store: Any, path: str, **body: Any) -> Any:
         """Send a request that changes something. From here on, an error leaves the operation indeterminate."""
         self._is_writing = True
-        return await self._call(lambda: ask(store.http, path, **body))
+        return await self._call(lambda: store.ask(path, **body))
 
 
 class WatchableEtcd(Etcd):

@@ -237,7 +237,7 @@ class Kafka(sb.System):
         "up": "Kafka Server started",
     }
 
-    options = OPTIONS
+    options: tuple[sb.Option, ...] = OPTIONS
     operations = frozenset(
         {"send", "txn", "poll", "assign", "subscribe", "drain", "commit", "committed", sb.LARGE_VALUE, SLOW_REQUEST}
     )

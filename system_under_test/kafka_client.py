@@ -29,7 +29,6 @@ from splitbrain.harness.base.clock import monotonic_ns
 from splitbrain.harness.history.infer_model import KAFKA_KEYS
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.randomness.streams import Streams
-from splitbrain.system_under_test.kafka_metadata import TOPIC
 
 ABORT_SHARE = 0.1
 """The share of transactions that a producer aborts after the brokers have stored their messages."""
@@ -63,6 +62,7 @@ def connection_settings(cluster: sb.Members) -> dict[str, Any]:
         # Lost connections are expected, so log only critical errors.
         "log_level": 2,
         "error_cb": lambda _error: None,
+        **cluster.login,
     }
 
 
@@ -70,7 +70,7 @@ def create_topics(cluster: sb.Members, replicas: list[int], options: Mapping[str
     """Create the topic on these `replicas` of the `cluster`, and the internal ones that the `options` need."""
     settings = connection_settings(cluster)
     topic = NewTopic(
-        topic=TOPIC,
+        topic=cluster.name,
         num_partitions=len(KAFKA_KEYS),
         replica_assignment=[replicas] * len(KAFKA_KEYS),  # in the same order, so that one broker leads them all
         config={
@@ -80,13 +80,15 @@ def create_topics(cluster: sb.Members, replicas: list[int], options: Mapping[str
     )
     admin = AdminClient(settings)
     creations = admin.create_topics([topic], request_timeout=PREPARE_S)
-    creations[TOPIC].result()
+    creations[cluster.name].result()
 
     # Kafka creates an internal topic when a client first needs it. That should not happen during a fault.
-    with closing(Consumer(settings | {"group.id": "prepare"})) as consumer, suppress(KafkaException):
-        consumer.committed([TopicPartition(TOPIC, 0)], PREPARE_S)  # the new coordinator may not know its role yet
+    with closing(Consumer(settings | {"group.id": f"{cluster.name}-prepare"})) as consumer, suppress(KafkaException):
+        consumer.committed(
+            [TopicPartition(cluster.name, 0)], PREPARE_S
+        )  # the new coordinator may not know its role yet
     if options.get("transactions"):
-        producer = Producer(settings | {"transactional.id": "prepare"})
+        producer = Producer(settings | {"transactional.id": f"{cluster.name}-prepare"})
         producer.init_transactions(PREPARE_S)
 
 
@@ -104,9 +106,9 @@ def find_partition(key: str) -> int:
     return KAFKA_KEYS.index(key)
 
 
-def list_partitions(offsets: Mapping[str, int]) -> list[TopicPartition]:
+def list_partitions(topic: str, offsets: Mapping[str, int]) -> list[TopicPartition]:
     """Translate offsets by key for the driver."""
-    return [TopicPartition(TOPIC, find_partition(key), offset) for key, offset in offsets.items()]
+    return [TopicPartition(topic, find_partition(key), offset) for key, offset in offsets.items()]
 
 
 def parse_message(message: Any) -> int | str:
@@ -146,6 +148,7 @@ class KafkaClient:
 
     def __init__(self, cluster: sb.Members, options: Mapping[str, Any], seed: int) -> None:
         self._settings = connection_settings(cluster)
+        self._topic = cluster.name
         self._options = options
         self._random = Streams(seed).stream("kafka")
         self._pauses = sb.Pauses(options, options["deadline_s"] * DEADLINE_SHARE)
@@ -233,7 +236,9 @@ class KafkaClient:
             self._pauses.wait()
             if offsets:
                 # If the group's coordinator dies meanwhile, the driver may never return, despite its timeout.
-                send = partial(self._producer.send_offsets_to_transaction, list_partitions(offsets), member)
+                send = partial(
+                    self._producer.send_offsets_to_transaction, list_partitions(self._topic, offsets), member
+                )
                 call_or_abandon(send, self._remaining_s())
             if self._random.random() < ABORT_SHARE:
                 self._producer.abort_transaction(self._remaining_s())
@@ -261,7 +266,7 @@ class KafkaClient:
             reports.append((error, message))
 
         for _, key, value in steps:
-            self._producer.produce(TOPIC, str(value), partition=find_partition(key), on_delivery=note_delivery)
+            self._producer.produce(self._topic, str(value), partition=find_partition(key), on_delivery=note_delivery)
         while len(reports) < len(steps):
             self._producer.flush(min(POLL_S, self._remaining_s()))  # the driver calls `note_delivery` in here
 
@@ -286,13 +291,13 @@ class KafkaClient:
                 "request.timeout.ms": 500,  # leaves time for retries
             }
             if transactional:
-                settings["transactional.id"] = f"producer-{self._random.getrandbits(64):x}"
+                settings["transactional.id"] = f"{self._topic}-{self._random.getrandbits(64):x}"
                 # Brokers abort an abandoned transaction soon after its operation: until then it holds up consumers.
                 settings["transaction.timeout.ms"] = deadline_ms + 3000
             self._producer = Producer(settings)
         if not self._is_producer_ready:
             # While no broker answers, the operation can still fail instead of being indeterminate.
-            self._producer.list_topics(TOPIC, self._remaining_s())
+            self._producer.list_topics(self._topic, self._remaining_s())
             if transactional:
                 self._producer.init_transactions(self._remaining_s())
             self._is_producer_ready = True
@@ -312,7 +317,7 @@ class KafkaClient:
         """Start a new consumer, which reads each of these keys from the given offset."""
         self._close_consumer()
         self._consumer = self._open_consumer({})
-        self._consumer.assign(list_partitions(starts))
+        self._consumer.assign(list_partitions(self._topic, starts))
         return starts
 
     def _subscribe(self, keys: Mapping[str, int]) -> Mapping[str, int]:
@@ -325,7 +330,7 @@ class KafkaClient:
         # A rebalance waits this long for a member that is stuck in an operation: by default, five minutes.
         patience_ms = int(self._options["deadline_s"] * 1000) + 3000
         self._consumer = self._open_consumer({"max.poll.interval.ms": patience_ms})
-        self._consumer.subscribe([TOPIC], on_assign=note_rebalance, on_revoke=note_rebalance)
+        self._consumer.subscribe([self._topic], on_assign=note_rebalance, on_revoke=note_rebalance)
         self._is_subscribed = True
         return keys
 
@@ -365,19 +370,19 @@ class KafkaClient:
     def _rewind(self, records: Records) -> None:
         """Go back to before these messages. Kafka does not do that when a transaction aborts."""
         first_offsets = {key: batch[0][0] for key, batch in records.items()}
-        for partition in list_partitions(first_offsets):
+        for partition in list_partitions(self._topic, first_offsets):
             self._consumer.seek(partition)
         self._may_have_happened = False
 
     def _commit(self, offsets: Mapping[str, int]) -> Mapping[str, int]:
         self._may_have_happened = True  # the driver retries, so even a refusal may follow an attempt that succeeded
-        raise_first_error(self._consumer.commit(offsets=list_partitions(offsets), asynchronous=False))
+        raise_first_error(self._consumer.commit(offsets=list_partitions(self._topic, offsets), asynchronous=False))
         return offsets
 
     def _committed(self, keys: Sequence[str]) -> dict[str, int | None]:
         """Ask for the group's offsets. At read-committed, the broker first waits for open transactions."""
         with closing(self._open_consumer({"isolation.level": "read_committed"})) as consumer:
-            partitions = consumer.committed(list_partitions(dict.fromkeys(keys, 0)), self._remaining_s())
+            partitions = consumer.committed(list_partitions(self._topic, dict.fromkeys(keys, 0)), self._remaining_s())
         raise_first_error(partitions)
         offsets: dict[str, int | None] = {}
         for partition in partitions:
@@ -395,8 +400,8 @@ class KafkaClient:
             "fetch.wait.max.ms": 10,  # a broker that has nothing more says so at once, not after 500 ms
         }
         with closing(self._open_consumer(settings)) as consumer:
-            consumer.list_topics(TOPIC, self._remaining_s())
-            consumer.assign([TopicPartition(TOPIC, partition, OFFSET_BEGINNING) for partition in ends])
+            consumer.list_topics(self._topic, self._remaining_s())
+            consumer.assign([TopicPartition(self._topic, partition, OFFSET_BEGINNING) for partition in ends])
             unfinished = set(ends)
             while unfinished:
                 message = consumer.poll(self._remaining_s())
@@ -419,19 +424,19 @@ class KafkaClient:
         """
         # A consumer of committed messages would learn only where the first open transaction begins.
         with closing(self._open_consumer({"isolation.level": "read_uncommitted"})) as consumer:
-            topic = consumer.list_topics(TOPIC, self._remaining_s()).topics[TOPIC]
+            topic = consumer.list_topics(self._topic, self._remaining_s()).topics[self._topic]
             for state in topic.partitions.values():
                 if len(state.isrs) < len(state.replicas):
                     raise sb.Refused("not-in-sync")
             ends = {}
             for partition in partitions:
-                _low, high = consumer.get_watermark_offsets(TopicPartition(TOPIC, partition), self._remaining_s())
+                _low, high = consumer.get_watermark_offsets(TopicPartition(self._topic, partition), self._remaining_s())
                 ends[partition] = high
             return ends
 
     def _open_consumer(self, overrides: dict[str, Any]) -> Any:
         settings = {
-            "group.id": "consumers",  # the driver needs one even if the consumer does not subscribe
+            "group.id": self._topic,  # the driver needs one even if the consumer does not subscribe
             "isolation.level": self._options["isolation"].replace("-", "_"),
             "auto.offset.reset": "earliest",  # without a valid offset, read again rather than skip
             "enable.auto.commit": False,

@@ -139,7 +139,7 @@ class Drivers:
 
 def open_pool(node: sb.Node, account: str) -> MongoClient[Any]:
     """Return a pool that talks only to `node`, logs in as `account`, and retries nothing."""
-    login: dict[str, Any] = {}
+    login: dict[str, Any] = dict(node.members.login)
     if node.members.password:  # a cluster that somebody else has started has none
         login = {
             "username": account,
@@ -191,7 +191,7 @@ class Mongodb(sb.KeyValue):
     }
     kept_folders = ("rollback",)
 
-    options = (WRITE_CONCERN, READ_CONCERN, CAUSAL_SESSIONS, READ_OPTION)
+    options: tuple[sb.Option, ...] = (WRITE_CONCERN, READ_CONCERN, CAUSAL_SESSIONS, READ_OPTION)
     applies_in_order = True
     disk_mib = 300  # WiredTiger allocates the files of its journal in advance
     promises = PROMISES

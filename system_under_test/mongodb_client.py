@@ -64,7 +64,11 @@ class MongodbStore:
 
     Attributes:
         served_by: The node that carried out the last operation.
+        database, collection: Where the documents are.
     """
+
+    database = DATABASE
+    collection = COLLECTION
 
     def __init__(
         self, pools: Mapping[str, MongoClient[Any]], home: str, options: Mapping[str, Any], deadline_s: float
@@ -92,7 +96,7 @@ class MongodbStore:
 
     def put(self, key: str, text: str, version: str | None = None) -> bool | None:
         with self._visit(self._find_primary(), is_causal=self._is_causal) as session:
-            documents = _get_collection(session).with_options(write_concern=self._write_concern)
+            documents = self._get_collection(session).with_options(write_concern=self._write_concern)
             try:
                 if version is None:
                     documents.update_one({"_id": key}, _build_update(text), upsert=True, session=session)
@@ -115,7 +119,7 @@ class MongodbStore:
 
     def delete(self, key: str) -> bool:
         with self._visit(self._find_primary(), is_causal=self._is_causal) as session:
-            documents = _get_collection(session).with_options(write_concern=self._write_concern)
+            documents = self._get_collection(session).with_options(write_concern=self._write_concern)
             try:
                 return documents.delete_one({"_id": key}, session=session).deleted_count > 0
             except errors.PyMongoError as error:
@@ -131,7 +135,7 @@ class MongodbStore:
             results = []
             try:
                 for f, key, argument in steps:
-                    value = _run_step(session, f, str(key), argument)
+                    value = _run_step(self._get_collection(session), session, f, str(key), argument)
                     results.append([f, key, value])
                     self._pauses.wait()
             except errors.PyMongoError as error:  # without a commit, nothing happened
@@ -146,7 +150,7 @@ class MongodbStore:
     def _read(self, node: str, key: str, level: str) -> tuple[str | None, str]:
         # The server refuses a linearizable read in a causal session. It sees all earlier writes anyway.
         with self._visit(node, is_causal=self._is_causal and level != "linearizable") as session:
-            documents = _get_collection(session).with_options(read_concern=ReadConcern(level))
+            documents = self._get_collection(session).with_options(read_concern=ReadConcern(level))
             document = documents.find_one({"_id": key}, session=session)
         if document is None:
             return None, NO_DOCUMENT
@@ -173,9 +177,8 @@ class MongodbStore:
                 return node
         raise sb.Refused("no node takes writes")
 
-
-def _get_collection(session: ClientSession) -> Collection[Any]:
-    return session.client[DATABASE][COLLECTION]
+    def _get_collection(self, session: ClientSession) -> Collection[Any]:
+        return session.client[self.database][self.collection]
 
 
 def _build_update(text: str) -> dict[str, Any]:
@@ -183,9 +186,8 @@ def _build_update(text: str) -> dict[str, Any]:
     return {"$set": {"text": text}, "$inc": {"writes": 1}}
 
 
-def _run_step(session: ClientSession, f: str, key: str, argument: Any) -> Any:
+def _run_step(documents: Collection[Any], session: ClientSession, f: str, key: str, argument: Any) -> Any:
     """Run one step of a transaction ("r", "w" or an append), and return the value to record for it."""
-    documents = _get_collection(session)
     value = argument
     if f != "w":
         document = documents.find_one({"_id": key}, session=session)

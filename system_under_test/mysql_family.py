@@ -113,14 +113,18 @@ def create_accounts(password: str) -> list[str]:
 
 def log_in(node: sb.Node, user: str, timeout_s: float) -> Any:
     """Connect to a `node` as `user`. No call waits longer than `timeout_s`, and none is retried."""
+    login: dict[str, Any] = {
+        "user": user,
+        "password": node.members.password,
+        "database": "splitbrain",
+        "ssl_disabled": True,  # a handshake would slow down every request for a status
+        **node.members.login,
+    }
     return pymysql.connect(
         host=node.host,
         port=node.ports["client"],
-        user=user,
-        password=node.members.password,
-        database="splitbrain",
+        **login,
         autocommit=True,
-        ssl_disabled=True,  # a handshake would slow down every request for a status
         connect_timeout=timeout_s,
         read_timeout=timeout_s,
         write_timeout=timeout_s,
@@ -187,11 +191,8 @@ class MysqlConnection:
 
 
 def connect_if_primary(node: sb.Node, deadline_s: float) -> MysqlConnection | None:
-    """Return a client's connection to a node; None if the node is read-only or does not answer."""
-    try:
-        connection = MysqlConnection(node, deadline_s)
-    except pymysql.Error:
-        return None
+    """Return a client's connection to a node; None if the node is read-only. Raises if it refuses the connection."""
+    connection = MysqlConnection(node, deadline_s)
     with suppress(StatementError):
         [is_read_only] = connection.execute("SELECT @@read_only").fetchone()
         if not is_read_only:
@@ -214,11 +215,16 @@ class MysqlClients(sb.Sql):
         if not writable:
             return MysqlConnection(node, deadline_s)
         others = [other for other in node.members.nodes if other is not node]
+        problem = ""
         for candidate in [node, *others]:
-            connection = connect_if_primary(candidate, deadline_s)
+            try:
+                connection = connect_if_primary(candidate, deadline_s)
+            except pymysql.Error as error:
+                problem = problem or f"; {candidate.name}: {error}"
+                continue
             if connection is not None:
                 return connection
-        raise OSError("no node takes writes")
+        raise OSError(f"no node takes writes{problem}")
 
     def node_of(self, connection: MysqlConnection, node: sb.Node) -> str:
         return connection.node.name

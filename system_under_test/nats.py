@@ -22,9 +22,7 @@ from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.system_under_test.nats_consumers import NatsClient
 
 BUCKET = "splitbrain"
-# JetStream derives these two from the name of the bucket.
 STREAM = f"KV_{BUCKET}"
-SUBJECT_PREFIX = f"$KV.{BUCKET}."
 REPLICAS_MAX = 5
 """JetStream allows no more for a stream."""
 CREATE_TRIES = 80
@@ -78,7 +76,16 @@ async def dial(node: sb.Node) -> Any:
         # The driver has no setting for fewer than two attempts to connect.
         max_reconnect_attempts=1,
         reconnect_time_wait=0,
+        **node.members.login,
     )
+
+
+async def try_to_create_bucket(cluster: sb.Members, replicas: int) -> None:
+    """Create the bucket on so many servers, unless it exists, and write to it."""
+    async with await dial(cluster.nodes[0]) as connection:
+        # `direct` only allows replicas to answer. Each read says whether they may.
+        bucket = await connection.jetstream().create_key_value(bucket=cluster.name, replicas=replicas, direct=True)
+        await bucket.put("ready", b"true")
 
 
 async def create_bucket(cluster: sb.Members) -> None:
@@ -86,11 +93,8 @@ async def create_bucket(cluster: sb.Members) -> None:
     replicas = min(len(cluster.nodes), REPLICAS_MAX)
     for attempt in range(1, CREATE_TRIES + 1):
         try:
-            async with await dial(cluster.nodes[0]) as connection:
-                # `direct` only allows replicas to answer. Each read says whether they may.
-                bucket = await connection.jetstream().create_key_value(bucket=BUCKET, replicas=replicas, direct=True)
-                await bucket.put("ready", b"true")
-                return
+            await try_to_create_bucket(cluster, replicas)
+            return
         except nats.errors.Error as error:
             if attempt == CREATE_TRIES:
                 raise
@@ -139,10 +143,10 @@ class NatsStore:
         direct: Whether any replica may answer a read, instead of the leader alone.
     """
 
-    stream = STREAM
-    subject_prefix = SUBJECT_PREFIX
-
-    def __init__(self, connection: Any, direct: bool, deadline_s: float) -> None:
+    def __init__(self, connection: Any, direct: bool, deadline_s: float, bucket: str = BUCKET) -> None:
+        # JetStream derives these two from the name of the bucket.
+        self.stream = f"KV_{bucket}"
+        self.subject_prefix = f"$KV.{bucket}."
         self.connection = connection
         self.jetstream = connection.jetstream(timeout=deadline_s)
         self.direct = direct
@@ -158,14 +162,14 @@ class NatsStore:
     async def read(self, key: str, direct: bool) -> tuple[str | None, int]:
         """Return the last message on the key's subject, and its sequence number."""
         try:
-            message = await self.jetstream.get_msg(STREAM, subject=SUBJECT_PREFIX + key, direct=direct)
+            message = await self.jetstream.get_msg(self.stream, subject=self.subject_prefix + key, direct=direct)
         except NotFoundError as error:
             if error.err_code == NO_STREAM:  # says nothing about the key
                 raise
             return None, 0
         except (NoRespondersError, ServiceUnavailableError):
             # Nobody serves direct reads of a stream that is gone. Only its API says that it does not exist.
-            await self.jetstream.stream_info(STREAM)
+            await self.jetstream.stream_info(self.stream)
             raise
         if not message.data:  # the marker of a deletion
             return None, message.seq
@@ -185,7 +189,7 @@ class NatsStore:
     async def publish(self, key: str, text: str, headers: dict[str, str] | None) -> int | None:
         """Send a message, and return its sequence number; None if the headers expect another last one."""
         try:
-            acknowledgement = await self.jetstream.publish(SUBJECT_PREFIX + key, text.encode(), headers=headers)
+            acknowledgement = await self.jetstream.publish(self.subject_prefix + key, text.encode(), headers=headers)
         except MaxPayloadError as error:
             raise sb.Refused("the value is too large") from error
         except NoStreamResponseError as error:  # the node had nobody to deliver the message to
@@ -218,7 +222,7 @@ class Nats(sb.KeyValue):
     lifecycle = sb.Lifecycle(start_s=90, elect_s=10, recover_s=60, are_estimates=True)
     events = {"elected": "JetStream cluster new stream leader"}
 
-    options = (READ, FSYNC)
+    options: tuple[sb.Option, ...] = (READ, FSYNC)
     varies = {"read": READ.choices, "fsync": FSYNC.choices}
     operations = sb.KeyValue.operations | {"delete", "send", "assign", "poll", "drain", sb.LARGE_VALUE}
     value_bytes_max = 750_000  # a message may have 1 MiB, and the leader answers a read in Base64
@@ -299,7 +303,9 @@ class Nats(sb.KeyValue):
 
     async def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> NatsStore:
         connection = await dial(node)
-        return NatsStore(connection, direct=options["read"] == "direct", deadline_s=deadline_s)
+        return NatsStore(
+            connection, direct=options["read"] == "direct", deadline_s=deadline_s, bucket=node.members.name
+        )
 
     async def step_down(self, cluster: sb.Members, node: sb.Node) -> str:
         """Ask the stream's leader to hand over to another replica.

@@ -166,12 +166,14 @@ def format_target(nodes: Sequence[sb.Node], **settings: Any) -> str:
         login = {}
     else:
         login = {"user": SUPERUSER}
+    arguments: dict[str, Any] = {**login, **settings, **nodes[0].members.login}
+    if settings.get("target_session_attrs"):  # whatever a URL says, writes must find the primary
+        arguments["target_session_attrs"] = settings["target_session_attrs"]
     return make_conninfo(
         host=",".join(node.host for node in nodes),
         port=",".join(str(node.ports["client"]) for node in nodes),
         client_encoding="utf8",  # else a database in SQL_ASCII returns bytes
-        **login,
-        **settings,
+        **arguments,
     )
 
 

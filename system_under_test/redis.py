@@ -9,7 +9,7 @@ partition, there are thus clients on both sides.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import redis
@@ -29,6 +29,20 @@ if (redis.call('get', KEYS[1]) or '') ~= ARGV[2] then return false end
 return redis.call('set', KEYS[1], ARGV[1])
 """
 """A compare-and-set, in Lua: Redis runs a script atomically. Its arguments are the new text and the expected one."""
+REFUSALS = ("READONLY", "LOADING", "CLUSTERDOWN", "TRYAGAIN", "MASTERDOWN", "NOREPLICAS", "MISCONF", "OOM", "NOPERM")
+"""The codes of the errors with which a server refuses a command before it runs it."""
+CODES = {
+    "ReadOnlyError": "READONLY",
+    "BusyLoadingError": "LOADING",
+    "ClusterDownError": "CLUSTERDOWN",
+    "TryAgainError": "TRYAGAIN",
+    "MasterDownError": "MASTERDOWN",
+    "OutOfMemoryError": "OOM",
+    "NoPermissionError": "NOPERM",
+    "MovedError": "MOVED",
+    "AskError": "ASK",
+}
+"""Where the driver has a class for a code, it takes the code out of the message. Older versions have fewer classes."""
 
 REPLICATION = sb.Option(
     name="replication",
@@ -61,10 +75,11 @@ PROMISES = sb.PromiseTable(
 
 def dial(node: sb.Node, port: str, timeout_s: float) -> Any:
     """Open one connection to the named `port` of `node`. It sends each command once, and waits `timeout_s`."""
+    login: dict[str, Any] = {"password": node.members.password or None, **node.members.login}
     return redis.Redis(
         host=node.host,
         port=node.ports[port],
-        password=node.members.password or None,
+        **login,
         socket_timeout=timeout_s,
         socket_connect_timeout=timeout_s,
         retry=Retry(NoBackoff(), retries=0),  # a retry could write twice
@@ -73,6 +88,13 @@ def dial(node: sb.Node, port: str, timeout_s: float) -> Any:
         encoding_errors="replace",  # a damaged value must reach the history
         protocol=2,  # the version that every server speaks
     )
+
+
+def find_error_code(error: Exception) -> str:
+    """Return the first word of the server's error, such as "MOVED"; "" if the error is not the server's."""
+    if type(error).__name__ in CODES:
+        return CODES[type(error).__name__]
+    return str(error).partition(" ")[0] if isinstance(error, redis.ResponseError) else ""
 
 
 class RedisStore:
@@ -91,32 +113,47 @@ class RedisStore:
         self.connections: dict[tuple[str, str], Any] = {}  # by the names of node and port
 
     def get(self, key: str) -> tuple[str | None, str]:
-        text = self.connect_to_primary().get(key)
+        name = self.name_key(key)
+        _, text = self.send(name, lambda server: server.get(name))
         return text, text or ""
 
     def put(self, key: str, text: str, version: str | None = None) -> bool | None:
-        primary = self.connect_to_primary()
-        try:
-            if version is None:
-                is_written = primary.set(key, text)
-            else:
-                number_of_keys = 1
-                is_written = primary.eval(SET_IF_SAME, number_of_keys, key, text, version)
-        except (redis.ReadOnlyError, redis.BusyLoadingError) as error:
-            raise sb.Refused(str(error)) from error
+        name = self.name_key(key)
+        if version is None:
+            primary, is_written = self.send(name, lambda server: server.set(name, text))
+        else:
+            number_of_keys = 1
+            arguments = (SET_IF_SAME, number_of_keys, name, text, version)
+            primary, is_written = self.send(name, lambda server: server.eval(*arguments))
         if not is_written:
             return None
         self.wait_for_replicas(primary)
         return True
 
     def delete(self, key: str) -> bool:
+        name = self.name_key(key)
+        primary, count = self.send(name, lambda server: server.delete(name))
+        self.wait_for_replicas(primary)
+        return bool(count)
+
+    def name_key(self, key: str) -> str:
+        """Return the name that a key has on the servers."""
+        return key
+
+    def send(self, key: str, command: Callable[[Any], Any]) -> tuple[Any, Any]:
+        """Call `command` with a connection to the key's primary. Returns that connection and the answer."""
         primary = self.connect_to_primary()
         try:
-            has_existed = bool(primary.delete(key))
-        except (redis.ReadOnlyError, redis.BusyLoadingError) as error:
-            raise sb.Refused(str(error)) from error
-        self.wait_for_replicas(primary)
-        return has_existed
+            return primary, command(primary)
+        except redis.RedisError as error:
+            raise self.classify(error) from error
+
+    def classify(self, error: Exception) -> Exception:
+        """Convert the error of a command to `Refused` if its code says that nothing happened."""
+        code = find_error_code(error)
+        if code in REFUSALS:
+            return sb.Refused(f"{code} {str(error).removeprefix(code).strip()}")
+        return error
 
     def wait_for_replicas(self, primary: Any) -> None:
         """Raise OSError unless enough replicas confirm the last write on this connection."""

@@ -224,7 +224,7 @@ class ZooKeeper(sb.KeyValue):
         "deposed": r"Shutdown called\. For the reason",
     }
 
-    options = (READ, SNAPSHOT_COUNT)
+    options: tuple[sb.Option, ...] = (READ, SNAPSHOT_COUNT)
     varies = {"read": READ.choices, "snapshot_count": (100, 100_000)}
     operations = sb.KeyValue.operations | {"delete", sb.LARGE_VALUE}
     value_bytes_max = 250_000  # it allows 1 MiB, but keeps all values and many copies of them in our small heap
@@ -264,7 +264,8 @@ class ZooKeeper(sb.KeyValue):
                 return parse_status(answer.read())
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> ZooKeeperStore:
-        session = KazooClient(f"{node.host}:{node.ports['client']}")  # it reconnects, but never repeats a request
+        address = f"{node.host}:{node.ports['client']}"
+        session = KazooClient(address, **node.members.login)  # it reconnects, but never repeats a request
         session.start(timeout=deadline_s / 2)  # a session that came after the deadline would never be closed
         return ZooKeeperStore(session, read=options["read"], deadline_s=deadline_s)
 

@@ -1,4 +1,4 @@
-"""Finds plug-ins by name. Systems, workloads, faults, checkers, models, reports and environments are entry points.
+"""Finds plug-ins by name. Each of the `GROUPS`, such as systems, workloads and faults, is a group of entry points.
 
 A plug-in is a file that the user names (see `plugin_files`), or one line in the metadata of an installed package:
 
@@ -20,7 +20,7 @@ from splitbrain.harness.base.errors import MissingDriverError, PlanError, descri
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
 
-GROUPS: Final = ("systems", "workloads", "faults", "checkers", "models", "reports", "environments")
+GROUPS: Final = ("systems", "workloads", "faults", "checkers", "models", "reports", "environments", "clients")
 DRIVERS: Final = frozenset({"confluent_kafka", "kazoo", "nats", "pymongo", "pymysql", "redis"})
 """The modules that the extra `products` installs."""
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from splitbrain.harness.base.errors import InfrastructureError
 
@@ -151,12 +151,16 @@ class Members:
         password: Random, and new in every run; "" for a cluster that somebody else has started. A server that can run
             code or read files for a client must demand it. Pass it in files or variables: any user sees a command line.
         behind: If these nodes have the addresses of a proxy: the same nodes at their own addresses.
+        name: The name of the table, topic or bucket that clients use.
+        login: Arguments for the product's driver that replace its own, from the URL in `--client`.
     """
 
     nodes: tuple[Node, ...]
     formed: bool = False
     password: str = field(default="", repr=False)
     behind: Members | None = field(default=None, repr=False)
+    name: str = "splitbrain"
+    login: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
     def __getitem__(self, name: str) -> Node:
         return next(node for node in self.nodes if node.name == name)

@@ -100,6 +100,7 @@ class System:
         image: The official image; `{version}` is filled in. "" if there is none.
         data: Where a container has the node's volume, unless its image has a volume in there. So use `Node.data`.
         may_hold_old_data: Whether new servers may find the data of earlier runs. Each run then uses keys of its own.
+        keeps_runs_apart: Whether its clients work under a new name in each run, so that their keys need no prefix.
         ports: Port numbers by name. "client" is required; "peer" is what the fault `port` cuts if there is one.
         programs: The names of the programs that each node runs, in the order in which they start.
         executables: What must be installed for local and ssh: names on PATH, or absolute paths, which may be globs.
@@ -149,6 +150,7 @@ class System:
     image: str = ""
     data: str = "/data"
     may_hold_old_data: bool = False
+    keeps_runs_apart: bool = False
     ports: Mapping[str, int] = MappingProxyType({"client": 7000})
     programs: Sequence[str] = (SERVER,)
     executables: Sequence[str] = ()

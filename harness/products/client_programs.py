@@ -26,7 +26,9 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.choices import insert_values
 from splitbrain.harness.products.client_program import LOG, ClientProgram, NoAnswerError, complete, lacks_result
 
-CLIENT: Final = Option(name="client", default="", help='the client, a program in any language: "python3 client.py"')
+CLIENT: Final = Option(
+    name="client", default="", help='a URL such as redis://{host}:{port}, or a program such as "python3 client.py"'
+)
 OPEN_S: Final = 30.0
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that it can quote the program's stderr."""

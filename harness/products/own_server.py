@@ -152,7 +152,7 @@ class OwnServer(System):
         """
         settings = {**self.settings, **plan.options}
         if not settings.get("client"):
-            raise PlanError("Say how clients talk to your server: --client CMD (docs/how-to/test-your-system.md).")
+            raise PlanError("Say how clients reach your server: --client URL or CMD (docs/how-to/test-your-system.md).")
         environment = environment_traits(plan.on)
         if not settings["server"] and not environment.attaches:
             raise PlanError("Say how a node starts: --server CMD; or name a product, as in `splitbrain run etcd`.")

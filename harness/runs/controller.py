@@ -61,7 +61,7 @@ from splitbrain.harness.interfaces.protocols import CLIENTS, Client, Cluster, Ma
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation, PlannedFault
-from splitbrain.harness.products.client_programs import CLIENT
+from splitbrain.harness.products.client_urls import is_program
 from splitbrain.harness.products.fresh_keys import UNSUPPORTED, FreshKeys
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.audit import Auditor, can_audit
@@ -747,7 +747,7 @@ class Controller:
         self, recorder: Recorder, cluster: Cluster, fault_nemesis: FaultNemesis, streams: Streams
     ) -> Interpreter:
         # If a checker treats a process as one session, the process must keep its client program when it changes nodes.
-        has_client_program = bool(self.plan.options.get(CLIENT.name))
+        has_client_program = is_program(self.plan.options)
         hops = self.workload.hops or (has_client_program and self.judges_sessions)
 
         def open_client(worker: int, process: int) -> Client:
@@ -811,6 +811,8 @@ class Controller:
 
     def _choose_key_prefix(self, cluster: Cluster) -> str:
         """Return what keeps the keys of this run apart from those of earlier runs; "" if there can be none."""
+        if self.system.keeps_runs_apart:
+            return ""
         if cluster.key_prefix:
             return cluster.key_prefix
         can_prefix_keys = not self.workload.operations & UNSUPPORTED
@@ -923,6 +925,8 @@ async def _provision_with_deadlines(cluster_context: AbstractAsyncContextManager
 def _describe_unsupported(plan: Plan, operations: frozenset[str]) -> str:
     """Say which operations were not sent, and why."""
     names = " or ".join(sorted(operations))
-    if plan.options.get(CLIENT.name):
+    if is_program(plan.options):
         return f'No {names} was sent: the client lists none among its "operations".'
+    if "client" in plan.options:
+        return f"No {names} was sent: the client for this URL has no such operation."
     return f"No {names} was sent: {plan.system} has no such operation."

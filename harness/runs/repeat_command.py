@@ -12,6 +12,7 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS, format_flag
 from splitbrain.harness.plan.plan import FAULT_FIELDS
+from splitbrain.harness.products.client_urls import is_url
 from splitbrain.harness.runs.resolve import fill_in_options, select
 
 
@@ -61,7 +62,7 @@ def _must_name_field(plan: Plan, defaults: Plan, name: str) -> bool:
     # In these cases, the field's default may differ from the one in `defaults`.
     if name == "nodes" and (environment_traits(plan.on).is_remote or not _is_practice_store(plan)):
         return True
-    if name == "workload" and (plan.level or plan.promises):
+    if name == "workload" and (plan.level or plan.promises or is_url(plan.options.get("client"))):
         return True
     if name == "nemesis" and "server" in plan.options and "{data}" not in str(plan.options["server"]):
         return True  # a server that keeps no data is killed only on request
@@ -74,14 +75,17 @@ def _find_defaults(plan: Plan) -> Plan:
 
     A run may come from a machine with other plug-ins. Then this returns the general defaults, without options.
     """
-    # Only a plan with a client program has the option `client`.
-    options = {"client": ""} if "client" in plan.options else {}
+    # Only a plan with a client has the option `client`. A URL's scheme brings options and defaults of its own.
+    options = {}
+    if "client" in plan.options:
+        client = str(plan.options["client"])
+        options["client"] = f"{client.partition(':')[0]}://{{host}}" if is_url(client) else ""
     try:
-        system_defaults = select({"system": plan.system}).plan
+        system_defaults = select({"system": plan.system, "options": options}).plan
         selection = select({"system": plan.system, "workload": plan.workload, "on": plan.on, "options": options})
     except PlanError:
         return Plan()
-    return msgspec.structs.replace(system_defaults, options=fill_in_options(selection))
+    return msgspec.structs.replace(system_defaults, options=fill_in_options(selection) | dict.fromkeys(options, ""))
 
 
 def format_value(value: Any) -> str:

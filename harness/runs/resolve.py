@@ -34,7 +34,7 @@ from splitbrain.harness.interfaces.environment_kind import (
     environment_traits,
     find_environment,
 )
-from splitbrain.harness.interfaces.options import prefix_clashing
+from splitbrain.harness.interfaces.options import prefix_clashing, unprefix_options
 from splitbrain.harness.interfaces.protocols import (
     Counted,
     EntersNamespace,
@@ -52,6 +52,7 @@ from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS, format_flag
 from splitbrain.harness.plan.plan import Fields, build_plan
 from splitbrain.harness.products.choices import draw_choices
 from splitbrain.harness.products.client_programs import CLIENT, with_client_programs
+from splitbrain.harness.products.client_urls import UrlClients, find_url_clients, is_url, with_url_clients
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.products.placeholders import refuse_in_client
 from splitbrain.harness.runs import promises
@@ -267,6 +268,10 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
     system_options = tuple(system.options)
     if isinstance(system, OwnServer) or CLIENT.name in plan.options:
         system_options = (*system_options, CLIENT)
+    if url_clients := find_url_clients(plan.options):
+        listed = {option.name for option in system_options}
+        system_options = (*system_options, *(option for option in url_clients.options if option.name not in listed))
+        plan = _with_addresses_of_url(plan, url_clients, environment)
     if not isinstance(system, Simulated):
         system_options = (*system_options, UPGRADE_TO)
     return Selection(
@@ -282,6 +287,11 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
 def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, workload: Workload | None) -> Plan:
     """Build a plan from the user's fields. The system's defaults fill in the others."""
     defaults = {"nodes": system.nodes, **system.defaults}
+    options = build_plan(fields).options
+    if url_clients := find_url_clients(options):
+        defaults |= url_clients.defaults
+        if url_clients.url.is_fixed and isinstance(system, OwnServer) and not options.get("server"):
+            defaults["on"] = "running"
     if not isinstance(system, Simulated):
         defaults.setdefault("on", "docker")
         defaults.setdefault("time_limit_s", system.lifecycle.run_s)
@@ -293,6 +303,18 @@ def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, 
     if workload is not None:
         names["workload"] = workload.name
     return build_plan({**defaults, **names, **fields})
+
+
+def _with_addresses_of_url(plan: Plan, clients: UrlClients, environment: EnvironmentKind) -> Plan:
+    """Take the nodes' addresses, or their port, from the URL in `--client`, unless the plan names them."""
+    [(host, port), *_] = clients.url.hosts
+    implied: dict[str, Setting] = {}
+    if clients.url.is_fixed and any(option.name == "addresses" for option in environment.options):
+        implied["addresses"] = clients.list_fixed_addresses()
+    elif plan.system == OwnServer.name and host == "{host}" and port.isdecimal():
+        implied["server_port"] = int(port)
+    missing = {name: value for name, value in implied.items() if not plan.options.get(name)}
+    return msgspec.structs.replace(plan, options={**plan.options, **missing})
 
 
 def _require_subclass(plugin: object, base: type[Base]) -> Base:
@@ -326,7 +348,16 @@ def _complete_plan(selection: Selection, *, nodes_are_set: bool) -> Plan:
     _check_passwords(plan)
     promises.check_names(plan)
     level = promises.choose_level(plan, selection.system, selection.workload)
-    return msgspec.structs.replace(plan, level=level)
+    return msgspec.structs.replace(plan, level=level or _find_level_of_url(plan, selection))
+
+
+def _find_level_of_url(plan: Plan, selection: Selection) -> str:
+    """Return the isolation level that the clients of a URL ask for, if nothing else says what is promised."""
+    clients = find_url_clients(plan.options)
+    is_declared = bool(plan.promises) or selection.system.promises is not None
+    if clients is None or is_declared or not suites.is_transactional(selection.workload.header(plan).model):
+        return ""
+    return clients.find_level(unprefix_options(plan.options, selection.system.name))
 
 
 def _choose_faults(test: Test, fields: Fields, system: System) -> Plan:
@@ -379,6 +410,8 @@ def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
     system = system.with_lifecycle(plan.options)
     if isinstance(system, OwnServer):
         system = system.with_plan(plan)
+    if url_clients := find_url_clients(plan.options):
+        return with_url_clients(system, url_clients, plan)
     if plan.options.get(CLIENT.name):
         refuse_in_client(str(plan.options[CLIENT.name]))
         return with_client_programs(system, plan, workload)
@@ -468,11 +501,13 @@ def _check_numbers(plan: Plan) -> None:
 
 def find_misfit(plan: Plan, system: System, workload: Workload) -> str:
     """Say what the workload needs that the system's clients cannot do; "" if they can do everything."""
+    client = str(plan.options.get(CLIENT.name, ""))
+    owner = f"the client for {client.partition(':')[0]}://" if is_url(client) else plan.system
     missing = sorted(workload.find_needed(plan) - system.operations)
     if missing:
-        return f"The {plan.workload} workload needs the operation {missing[0]}, which {plan.system} doesn't support."
+        return f"The {plan.workload} workload needs the operation {missing[0]}, which {owner} doesn't support."
     if workload.reads_ranges and not system.reads_ranges:
-        return f"The {plan.workload} workload needs range reads, which {plan.system} doesn't support."
+        return f"The {plan.workload} workload needs range reads, which {owner} doesn't support."
     return ""
 
 

@@ -14,7 +14,7 @@ from splitbrain.harness.generator import clients, limit
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.runs.repeat_command import repeat_command
-from splitbrain.system_under_test import kafka_client
+from splitbrain.system_under_test import kafka_client, kafka_metadata
 from splitbrain.system_under_test.kafka_metadata import PartitionState, parse_metadata
 from splitbrain.workloads.kafka import WORKLOAD, LogOps
 from tests.support.imperfect import imperfect
@@ -43,7 +43,7 @@ def driver(monkeypatch):
 
     driver.produce.side_effect = produce
     driver.partition = Mock(isrs=[1, 2], replicas=[1, 2])
-    driver.list_topics.return_value.topics = {kafka_client.TOPIC: Mock(partitions={0: driver.partition})}
+    driver.list_topics.return_value.topics = {kafka_metadata.TOPIC: Mock(partitions={0: driver.partition})}
     monkeypatch.setattr(kafka_client, "Producer", lambda _settings: driver)
     monkeypatch.setattr(kafka_client, "Consumer", lambda _settings: driver)
     monkeypatch.setattr(kafka_client, "ABORT_SHARE", 0)

@@ -27,7 +27,8 @@ from tests.support import ROOT
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 PACKAGES = {"harness", "system_under_test", "checkers", "workloads", "reports"}
 GROUPS = {
-    f"splitbrain.{kind}" for kind in ("systems", "workloads", "faults", "checkers", "models", "reports", "environments")
+    f"splitbrain.{kind}"
+    for kind in ("systems", "workloads", "faults", "checkers", "models", "reports", "environments", "clients")
 }
 ENTRY_POINTS = PROJECT["project"].get("entry-points", {})
 BUILD_S = 300

@@ -1,0 +1,333 @@
+"""Clients without code: `--client postgresql://app:$PASSWORD@{host}:{port}/shop`.
+
+The scheme names an entry point of the group `splitbrain.clients`, which is a subclass of `UrlClients`. Its clients take
+the place of the system's own, as client programs do:
+
+    system = with_url_clients(system, find_url_clients(plan.options), plan)
+
+The servers may hold the user's data. So each run creates one table, topic or range of keys under a new name, works only
+in there, and removes it at the end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import logging
+import os
+import re
+import secrets
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+from urllib.parse import parse_qsl, unquote
+
+from splitbrain.harness.base import passwords, registry
+from splitbrain.harness.base.blocking_calls import call
+from splitbrain.harness.base.errors import PlanError, SetupError, suggest_name
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.interfaces.product_protocol import Members, members_at
+from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.products.choices import insert_values
+from splitbrain.harness.products.client_programs import CLIENT, format_address
+
+SCHEME: Final = re.compile(r"([A-Za-z][\w+.-]*)://")
+BEGINS_QUERY: Final = re.compile(r"\?[\w.-]+=")
+HOST_AND_PORT: Final = re.compile(
+    r"(?:\[(?P<ipv6>[^\]]+)\]|(?P<host>\{host\}|(?:[\w.-]|\{node\})+))(?::(?P<port>\{port\}|\d{1,5}))?"
+)
+VARIABLE: Final = re.compile(r"\$(\w+)|\$\{(\w+)\}")
+NOT_ALLOWED: Final = re.compile(
+    r"authenticat|authoriz|denied|privilege|password|NoAuth|no permission|unknown database|does not exist|certificate",
+    re.IGNORECASE,
+)
+"""Errors that waiting rarely cures."""
+NOT_ALLOWED_S: Final = 8.0
+"""How long such an error may last. A server that is new may still be creating its accounts."""
+RETRY_S: Final = 0.2
+REMOVE_S: Final = 15.0
+CALL_S: Final = 5.0
+"""The timeout of one request while a run's data is created or removed."""
+COPIED: Final = (
+    "operations",
+    "value_bytes_max",
+    "follows_node",
+    "compares_by_reading",
+    "reads_ranges",
+    "keeps_runs_apart",
+    "client",
+    "find_operations",
+    "find_value_bytes_max",
+    "are_nodes_assumed",
+)
+"""The attributes of a system that describe its clients."""
+
+
+@dataclass(frozen=True)
+class ClientUrl:
+    """The parts of a URL, with escapes and environment variables resolved.
+
+    Attributes:
+        hosts: Each host with its port, as typed. They may be placeholders, and the port may be "".
+        path: What follows the hosts, without the first slash. For most protocols it is the database.
+        parameters: What follows the question mark.
+    """
+
+    scheme: str
+    hosts: tuple[tuple[str, str], ...]
+    user: str = ""
+    password: str = field(default="", repr=False)
+    path: str = ""
+    parameters: Mapping[str, str] = field(default_factory=dict, repr=False)
+
+    @property
+    def is_fixed(self) -> bool:
+        """Whether it names its servers itself, as the URL of a managed service does."""
+        return not any("{" in host + port for host, port in self.hosts)
+
+
+def is_url(client: object) -> bool:
+    """Whether a value of `--client` is a URL."""
+    return SCHEME.match(str(client)) is not None
+
+
+def is_program(options: Mapping[str, Setting]) -> bool:
+    """Whether a plan's options name a client program."""
+    client = options.get(CLIENT.name)
+    return bool(client) and not is_url(client)
+
+
+def parse_url(text: str) -> ClientUrl:
+    """Parse a value of `--client`. The user, the password and a parameter may each be a variable, such as $SECRET.
+
+    Raises:
+        PlanError: A host is malformed, or a variable is not set.
+
+    >>> parse_url("postgresql://app:p%40ss@{host}:{port}/shop")
+    ClientUrl(scheme='postgresql', hosts=(('{host}', '{port}'),), user='app', path='shop')
+    """
+    scheme, _, rest = text.partition("://")
+    query = ""
+    if beginning := BEGINS_QUERY.search(rest):
+        query = rest[beginning.start() + 1 :]
+        rest = rest[: beginning.start()]
+    login, _, rest = rest.rpartition("@")
+    user, _, password = login.partition(":")
+    host_list, _, path = rest.partition("/")
+
+    hosts = []
+    for part in host_list.split(","):
+        match = HOST_AND_PORT.fullmatch(part)
+        if match is None:
+            raise PlanError(
+                f"--client: {passwords.mask(text)} needs HOST or HOST:PORT after the scheme and the login,"
+                f" as in {scheme}://{{host}}:{{port}}."
+            )
+        hosts.append((match["ipv6"] or match["host"], match["port"] or ""))
+    return ClientUrl(
+        scheme=scheme.lower(),
+        hosts=tuple(hosts),
+        user=_read_variable(user) or unquote(user),
+        password=_read_variable(password) or unquote(password),
+        path=unquote(path),
+        parameters={name: _read_variable(value) or value for name, value in parse_qsl(query)},
+    )
+
+
+def _read_variable(text: str) -> str:
+    """Return the value of the environment variable that the text stands for; "" if it is no variable."""
+    match = VARIABLE.fullmatch(text)
+    if match is None:
+        return ""
+    name = match[1] or match[2]
+    if not os.environ.get(name):
+        raise PlanError(f"--client uses the variable ${name}, which is not set. To pass a $ on as it is, write %24.")
+    return os.environ[name]
+
+
+class UrlClients(System):
+    """The clients of one protocol. It is a system of which only the half for clients is used.
+
+    A subclass usually also inherits from the product that speaks the protocol. `prepare` creates the run's data under
+    `Members.name`. It is called until it succeeds, so it also tells when the cluster serves. Of `defaults`, a plan gets
+    the fields that it does not set. `ports` has the protocol's usual port. `options` have safe defaults, with which a
+    correct server is linearizable.
+
+    Attributes:
+        known_parameters: What the URL may have after its question mark; None if the driver decides.
+        url: The user's URL.
+        data_name: The name of the run's table, topic or range of keys.
+        servers: The cluster, once it is ready. Clients may get another one, whose addresses are those of proxies.
+    """
+
+    keeps_runs_apart = True
+    known_parameters: Collection[str] | None = ()
+
+    def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
+        """Take the URL, and the options that the plan has set.
+
+        Raises:
+            PlanError: The URL has a parameter that these clients do not know.
+        """
+        super().__init__()
+        self.url = url
+        self.data_name = ""
+        self.servers: Cluster | None = None
+        known = self.known_parameters
+        for name in url.parameters:
+            if known is not None and name not in known:
+                raise PlanError(f"--client: {url.scheme}:// has no parameter {name!r}.{suggest_name(name, known)}")
+
+    # ── what a protocol implements ───────────────────────────────────────────────────────────────────────────────────
+
+    def build_login(self) -> Mapping[str, Any]:
+        """Translate the URL into arguments of the driver. The product's code finds them in `Members.login`."""
+        return {}
+
+    def remove(self, cluster: Members) -> Any:
+        """Remove what `prepare` and the clients have created. It may be a coroutine or a plain function."""
+
+    def find_level(self, options: Mapping[str, Any]) -> str:
+        """Return the isolation level that transactions ask for with these options; "" is the strongest."""
+        return ""
+
+    # ── what a protocol inherits ─────────────────────────────────────────────────────────────────────────────────────
+
+    def list_fixed_addresses(self) -> str:
+        """Format the hosts of a fixed URL as `--addresses`."""
+        return ",".join(format_address(host, int(port or self.port)) for host, port in self.url.hosts)
+
+    def members_of(self, cluster: Cluster) -> Members:
+        """Return the nodes, each with the address that the URL gives its clients."""
+        servers = self.servers or cluster
+        nodes_by_address = {servers.address(node): node for node in servers.nodes}
+        addresses = {}
+        for node, address in self._fill_in_url(servers).items():
+            if address in nodes_by_address:
+                address = cluster.address(nodes_by_address[address])  # a proxy may stand in between
+            addresses[node] = address
+        members = members_at(addresses, self.ports)
+        members.formed = True
+        members.name = self.data_name
+        members.login = self.build_login()
+        return members
+
+    def are_nodes_assumed(self) -> bool:
+        """Whether the URL leads past the nodes, as to a load balancer."""
+        servers = self.servers
+        if servers is None:
+            return False
+        return any(address != servers.address(node) for node, address in self._fill_in_url(servers).items())
+
+    async def begin_run(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
+        """Create the run's data, as soon as the cluster allows it. `deadline_s` is a time on the event loop's clock.
+
+        Raises:
+            SetupError: The time is over, or the servers keep refusing the login.
+        """
+        loop = asyncio.get_running_loop()
+        self.servers = cluster
+        self.data_name = f"splitbrain_{secrets.token_hex(6)}"
+        give_up_s = deadline_s
+        while True:
+            try:
+                await call(self.prepare, self.members_of(cluster), options)
+                return
+            except Exception as error:  # a driver may raise anything
+                reason = _describe(error)
+                if NOT_ALLOWED.search(reason):
+                    give_up_s = min(give_up_s, loop.time() + NOT_ALLOWED_S)
+                if loop.time() >= give_up_s:
+                    self.servers = None
+                    raise SetupError(f"The {self.url.scheme}:// client cannot create its data: {reason}.") from error
+            await self.check_servers(cluster)
+            await asyncio.sleep(RETRY_S)
+
+    async def end_run(self, *, removes: bool) -> None:
+        """Remove the run's data if asked to, and close what the clients share."""
+        try:
+            if removes and self.servers is not None:
+                async with asyncio.timeout(REMOVE_S):
+                    await call(self.remove, self.members_of(self.servers))
+        except Exception as error:  # a driver may raise anything
+            message = "The data of this run, %s, is still on the servers: %s."
+            logging.getLogger("servers").warning(message, self.data_name, _describe(error))
+        finally:
+            self.servers = None
+            await self.close_clients()
+
+    def _fill_in_url(self, servers: Cluster) -> dict[str, tuple[str, int]]:
+        """Return the address that the URL names for each node. Several hosts are given to the nodes in turn."""
+        addresses = {}
+        for index, node in enumerate(servers.nodes):
+            own_host, own_port = servers.address(node)
+            host, port = self.url.hosts[index % len(self.url.hosts)]
+            if port.isdecimal():
+                number = int(port)
+            elif port or host == "{host}":
+                number = own_port
+            else:
+                number = self.port
+            addresses[node] = (host.replace("{host}", own_host).replace("{node}", node), number)
+        return addresses
+
+
+def _describe(error: Exception) -> str:
+    text = " ".join(str(error).split()).rstrip(".")
+    return f"{type(error).__name__}: {text}"[:400] if text else type(error).__name__
+
+
+def find_url_clients(options: Mapping[str, Setting]) -> UrlClients | None:
+    """Return the clients for the URL in a plan's options; None if `--client` is no URL.
+
+    Raises:
+        PlanError: The URL is malformed, or its scheme is unknown.
+        MissingDriverError: Its driver is not installed.
+    """
+    text = str(options.get(CLIENT.name, ""))
+    if not is_url(text):
+        return None
+    url = parse_url(insert_values(text))
+    schemes = registry.names("clients")
+    if url.scheme not in schemes:
+        known = ", ".join(f"{scheme}://" for scheme in schemes)
+        raise PlanError(f"--client: there is no client for {url.scheme}://. Give a program, or one of {known}.")
+    clients: UrlClients = registry.load("clients", url.scheme)(url, options)
+    return clients
+
+
+def with_url_clients(system: System, clients: UrlClients, plan: Plan) -> System:
+    """Return a copy of the system with these clients. The system still starts the servers.
+
+    Raises:
+        PlanError: The plan is for the simulation, or the clients cannot run it.
+    """
+    if environment_traits(plan.on).is_simulated:
+        raise PlanError("A URL needs real servers, so it cannot be used in the simulation: add --on local.")
+    clients.check_plan(plan)
+    names_hosts = any(host != "{host}" for host, _ in clients.url.hosts)
+    outlives_run = environment_traits(plan.on).attaches or system.may_hold_old_data or names_hosts
+
+    async def wait_ready(cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
+        deadline_s = asyncio.get_running_loop().time() + timeout_s - CALL_S
+        await system.wait_ready(cluster, options, timeout_s)
+        if clients.servers is None:
+            await clients.begin_run(cluster, options, deadline_s)
+
+    async def close_clients() -> None:
+        await clients.end_run(removes=outlives_run)
+
+    # The system may be of any class, so the copy gets instance attributes, which hide the class attributes.
+    changed = copy.copy(system)
+    vars(changed).update({name: getattr(clients, name) for name in COPIED})
+    vars(changed).update(
+        only_leader_answers=system.only_leader_answers or clients.only_leader_answers,
+        wait_ready=wait_ready,
+        close_clients=close_clients,
+        can_read_replicas=lambda: False,  # the servers may be shards, so audits read as clients do
+        can_digest_replicas=lambda: False,
+        can_make_leaders=lambda: False,
+    )
+    return changed

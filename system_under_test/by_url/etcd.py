@@ -1,0 +1,92 @@
+"""`--client etcd://USER:PASSWORD@HOST:PORT?cacert=FILE&cert=FILE&key=FILE`. Any of these parameters turns TLS on.
+
+Every key gets a prefix on its way to the gateway, and loses it on its way back. A path in the URL comes before the
+run's name, for an account that may write only there. Clients never compact, since that would drop the user's history.
+"""
+
+from __future__ import annotations
+
+import ssl
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from typing import Any
+
+from urllib3 import HTTPConnectionPool
+
+from splitbrain.harness import products as sb
+from splitbrain.harness.products.client_urls import CALL_S, UrlClients
+from splitbrain.system_under_test.etcd import READ, EtcdStore, ask, encode_range
+from splitbrain.system_under_test.etcd_watch import WatchableEtcd
+
+KEY_FIELDS = ("key", "range_end")
+
+
+def rename_keys(message: Any, rename: Callable[[bytes], bytes]) -> Any:
+    """Return a copy of a request or an answer of the gateway, in which every key is renamed."""
+    if isinstance(message, list):
+        return [rename_keys(part, rename) for part in message]
+    if not isinstance(message, dict):
+        return message
+    renamed = {}
+    for name, value in message.items():
+        if name in KEY_FIELDS:
+            renamed[name] = b64encode(rename(b64decode(value))).decode()
+        else:
+            renamed[name] = rename_keys(value, rename)
+    return renamed
+
+
+class PrefixedStore(EtcdStore):
+    """A connection that logs in, and sees only the keys of the run."""
+
+    def __init__(self, clients: EtcdByUrl, node: sb.Node, serializable: bool, deadline_s: float) -> None:
+        self._prefix = f"/{clients.url.path}/" if clients.url.path else ""
+        self._prefix += f"{node.members.name}/"
+        self._headers: dict[str, str] = {}
+        super().__init__(node, serializable=serializable, deadline_s=deadline_s)
+        url = clients.url
+        if url.user:
+            token = ask(self.http, "auth/authenticate", name=url.user, password=url.password)["token"]
+            self._headers["Authorization"] = token
+            self.http.close()
+            self.http = self.open_http(node, deadline_s)
+
+    def open_http(self, node: sb.Node, timeout_s: float) -> HTTPConnectionPool:
+        return sb.open_http(node, timeout_s=timeout_s, headers=self._headers, tls=node.members.login.get("tls"))
+
+    def encode_keys(self, request: Any) -> Any:
+        return rename_keys(request, lambda key: self._prefix.encode() + key)
+
+    def decode_keys(self, answer: Any) -> Any:
+        return rename_keys(answer, lambda key: key.removeprefix(self._prefix.encode()))
+
+
+class EtcdByUrl(UrlClients, WatchableEtcd):
+    """etcd, through its JSON gateway."""
+
+    known_parameters = ("cacert", "cert", "key")
+    options = (READ,)
+    operations = WatchableEtcd.operations - {"compact"}
+
+    def build_login(self) -> Mapping[str, Any]:
+        parameters = self.url.parameters
+        if not parameters:
+            return {}
+        tls = ssl.create_default_context(cafile=parameters.get("cacert"))
+        if "cert" in parameters:
+            tls.load_cert_chain(parameters["cert"], parameters.get("key"))
+        return {"tls": tls}
+
+    def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
+        """Wait until every member has a majority behind it, and see that the account may write."""
+        for node in cluster.nodes:
+            with closing(self.connect(node, options, CALL_S)) as store:
+                store.delete("ready")
+
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> PrefixedStore:
+        return PrefixedStore(self, node, serializable=options["read"] == "serializable", deadline_s=deadline_s)
+
+    def remove(self, cluster: sb.Members) -> None:
+        with closing(PrefixedStore(self, cluster.nodes[0], serializable=False, deadline_s=CALL_S)) as store:
+            store.ask("kv/deleterange", **encode_range("", "\U0010ffff"))

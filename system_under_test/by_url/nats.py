@@ -1,0 +1,48 @@
+"""`--client nats://USER:PASSWORD@HOST:PORT`, or with `?token=TOKEN` or `?creds=FILE`. The servers need JetStream."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec.structs import replace
+
+from splitbrain.harness import products as sb
+from splitbrain.harness.products.client_urls import CALL_S, UrlClients
+from splitbrain.system_under_test.nats import READ, REPLICAS_MAX, Nats, dial, try_to_create_bucket
+
+REPLICAS = sb.Option(
+    name="replicas",
+    default=0,
+    help="how many servers keep the bucket; 0: one for each node",
+    least=0,
+    most=REPLICAS_MAX,
+)
+
+
+class NatsByUrl(UrlClients, Nats):
+    """A key-value bucket of JetStream."""
+
+    known_parameters = ("token", "creds")
+    options = (replace(READ, default="leader"), REPLICAS)
+
+    def build_login(self) -> Mapping[str, Any]:
+        login = {
+            "user": self.url.user,
+            "password": self.url.password,
+            "token": self.url.parameters.get("token"),
+            "user_credentials": self.url.parameters.get("creds"),
+        }
+        return {name: value for name, value in login.items() if value} | {"error_cb": _ignore}
+
+    async def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
+        """Create the bucket."""
+        await try_to_create_bucket(cluster, options[REPLICAS.name] or min(len(cluster.nodes), REPLICAS_MAX))
+
+    async def remove(self, cluster: sb.Members) -> None:
+        async with await dial(cluster.nodes[0]) as connection:
+            await connection.jetstream(timeout=CALL_S).delete_key_value(cluster.name)
+
+
+async def _ignore(_error: Exception) -> None:
+    """The driver would log each error with its traceback. The call that failed raises it as well."""

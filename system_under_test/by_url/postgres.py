@@ -1,0 +1,25 @@
+"""`--client postgresql://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=require`, with any parameter of libpq."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from splitbrain.system_under_test.by_url.sql import SqlByUrl
+from splitbrain.system_under_test.postgres import PostgresClients
+
+
+class PostgresByUrl(SqlByUrl, PostgresClients):
+    """PostgreSQL, and servers that speak its protocol."""
+
+    ports = {"client": 5432}
+    known_parameters = None
+    levels = {
+        "serializable": "serializable",
+        "repeatable-read": "snapshot-isolation",
+        "read-committed": "read-committed",
+    }
+
+    def build_login(self) -> Mapping[str, Any]:
+        login = {"user": self.url.user, "password": self.url.password, "dbname": self.url.path, **self.url.parameters}
+        return {name: value for name, value in login.items() if value}

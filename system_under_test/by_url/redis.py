@@ -1,0 +1,187 @@
+"""`--client redis://USER:PASSWORD@HOST:PORT/NUMBER`, also as `valkey://`, and as `rediss://` for TLS.
+
+The servers may be a primary with replicas, or in cluster mode. There a server that does not own a key answers MOVED or
+ASK and does nothing, so the client may send the command again to the server that it names
+(https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#redirection-and-resharding).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import closing, suppress
+from typing import Any
+
+import redis
+
+from splitbrain.harness import products as sb
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.interfaces.product_protocol import Address
+from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.products.client_urls import CALL_S, ClientUrl, UrlClients
+from splitbrain.system_under_test.redis import Redis, RedisStore, dial, find_error_code
+
+REDIRECTIONS_MAX = 5
+WAIT_REPLICAS = sb.Option(
+    name="wait_replicas",
+    default=0,
+    help="how many replicas must confirm a write (WAIT)",
+    least=0,
+)
+
+
+class PrefixedStore(RedisStore):
+    """Keeps to the run's own keys, and finds the primary without a Sentinel."""
+
+    def __init__(self, clients: RedisByUrl, node: sb.Node, replicas: int, deadline_s: float) -> None:
+        super().__init__(node, replicas=replicas, deadline_s=deadline_s)
+        self.clients = clients
+        self.server = node  # the one to ask first
+
+    def name_key(self, key: str) -> str:
+        self.clients.used_keys.add(key)
+        return f"{self.node.members.name}:{key}"
+
+    def connect_to_primary(self) -> Any:
+        """Return a connection to a server that says it is a primary. The client stays with it as long as it does."""
+        problems = []
+        others = [node for node in self.node.members.nodes if node is not self.server]
+        for node in [self.server, *others]:
+            self.served_by = node.name
+            try:
+                connection = self.connect(node, port="client")
+                if _is_primary(connection):
+                    self.server = node
+                    return connection
+                problems.append(f"{node.name} is a replica")
+            except redis.RedisError as error:
+                self.close()
+                problems.append(f"{node.name}: {error}")
+        self.served_by = self.node.name
+        raise sb.Refused("; ".join(problems))
+
+
+def _is_primary(connection: Any) -> bool:
+    try:
+        return bool(connection.role()[0] == "master")
+    except redis.ResponseError as error:
+        if find_error_code(error) == "NOPERM" or "unknown command" in str(error).lower():
+            return True  # a proxy or a managed service, which leads to the primary
+        raise
+
+
+class ShardedStore(PrefixedStore):
+    """Follows the redirections of cluster mode, and remembers which server owns a key."""
+
+    def __init__(self, clients: RedisByUrl, node: sb.Node, replicas: int, deadline_s: float) -> None:
+        super().__init__(clients, node, replicas=replicas, deadline_s=deadline_s)
+        self.owners: dict[str, sb.Node] = {}
+
+    def send(self, key: str, command: Callable[[Any], Any]) -> tuple[Any, Any]:
+        node = self.owners.pop(key, self.node)  # after an error, the client asks its own node again
+        is_asking = False
+        for _ in range(REDIRECTIONS_MAX):
+            connection = self._reach(node, is_asking=is_asking)
+            try:
+                answer = command(connection)
+            except redis.RedisError as error:
+                code = find_error_code(error)
+                if code not in ("MOVED", "ASK"):
+                    raise self.classify(error) from error
+                is_asking = code == "ASK"
+                node = self._find_node(address=str(error).split()[-1], sender=node)
+                continue
+            if not is_asking:  # a slot that is on its way still belongs to the old server
+                self.owners[key] = node
+            return connection, answer
+        raise sb.Refused(f"the servers redirected the command {REDIRECTIONS_MAX} times")
+
+    def _reach(self, node: sb.Node, *, is_asking: bool) -> Any:
+        """Return a connection that is ready for the command. Raises Refused, since that has not been sent yet."""
+        is_member = any(member is node for member in self.node.members.nodes)
+        self.served_by = node.name if is_member else self.node.name
+        try:
+            connection = self.connect(node, port="client")
+            if is_asking:
+                connection.execute_command("ASKING")
+        except redis.RedisError as error:
+            self.close()
+            raise sb.Refused(str(error)) from error
+        return connection
+
+    def _find_node(self, address: str, sender: sb.Node) -> sb.Node:
+        """Return the server that a redirection names. It need not be one of the run's nodes."""
+        members = self.node.members
+        if address in self.clients.announced:
+            return members[self.clients.announced[address]]
+        host, _, port = address.rpartition(":")
+        return Address(name=address, host=host or sender.host, ports={"client": int(port)}, members=members)
+
+
+class RedisByUrl(UrlClients, sb.KeyValue):
+    """Redis, Valkey, and servers that speak their protocol.
+
+    Attributes:
+        announced: In cluster mode, the name of each node by the address under which the servers know it.
+        used_keys: The keys of the run. Removing them by name spares the servers a scan of the user's keys.
+    """
+
+    ports = {"client": 6379}
+    known_parameters = ("ssl_ca_certs", "ssl_cert_reqs", "ssl_certfile", "ssl_keyfile")
+    options = (WAIT_REPLICAS,)
+    operations = Redis.operations
+    has_versions = False
+    only_leader_answers = True
+
+    def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
+        super().__init__(url, options)
+        self.announced: dict[str, str] = {}
+        self.used_keys: set[str] = set()
+
+    def check_plan(self, plan: Plan) -> None:
+        if self.url.path and not self.url.path.isdecimal():
+            raise PlanError(f"--client: the database of {self.url.scheme}:// is a number, not {self.url.path!r}.")
+
+    def build_login(self) -> Mapping[str, Any]:
+        return {
+            "username": self.url.user or None,
+            "password": self.url.password or None,
+            "db": int(self.url.path or 0),
+            "ssl": self.url.scheme in ("rediss", "valkeys"),
+            **self.url.parameters,
+        }
+
+    def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
+        """Find out whether the servers are in cluster mode, and see that they take a write."""
+        self.announced = {}
+        self.used_keys = set()
+        for node in cluster.nodes:
+            if address := _ask_for_announced_address(node):
+                self.announced[address] = node.name
+        with closing(self.connect(cluster.nodes[0], {WAIT_REPLICAS.name: 0}, CALL_S)) as store:
+            store.put("ready", "true")
+
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> PrefixedStore:
+        store = ShardedStore if self.announced else PrefixedStore
+        return store(self, node, replicas=options[WAIT_REPLICAS.name], deadline_s=deadline_s)
+
+    def remove(self, cluster: sb.Members) -> None:
+        with closing(self.connect(cluster.nodes[0], {WAIT_REPLICAS.name: 0}, CALL_S)) as store:
+            for key in list(self.used_keys):
+                store.delete(key)
+
+
+def _ask_for_announced_address(node: sb.Node) -> str:
+    """Return the address by which redirections name a server; "" if it is not in cluster mode.
+
+    Raises:
+        OSError: It is in cluster mode, and does not serve yet.
+    """
+    with dial(node, "client", CALL_S) as server, suppress(redis.ResponseError):
+        server.response_callbacks.clear()  # the driver would parse these answers, differently in each version
+        if "cluster_state:ok" not in server.execute_command("CLUSTER", "INFO"):
+            raise OSError(f"{node.name} says that the cluster is down")
+        for line in server.execute_command("CLUSTER", "NODES").splitlines():
+            _id, address, flags, *_ = line.split()  # the address is like 10.0.0.1:6379@16379
+            if "myself" in flags:
+                return str(address.partition("@")[0])
+    return ""

@@ -1,0 +1,52 @@
+"""What `postgresql://` and `mysql://` have in common: a table of the run's own, and safe defaults."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from contextlib import closing
+from typing import Any
+
+from msgspec.structs import replace
+
+from splitbrain.harness import products as sb
+from splitbrain.harness.products.client_urls import CALL_S, UrlClients
+from splitbrain.harness.products.sql import ISOLATION_OPTION, READ_OPTION
+
+TABLE_NAME = re.compile(r"\bsplitbrain\b")
+
+
+class OwnTable:
+    """A connection on which the statements of the family `Sql` use another table."""
+
+    def __init__(self, connection: Any, table: str) -> None:
+        self._connection = connection
+        self._table = table
+
+    def execute(self, statement: str, *parameters: Any) -> Any:
+        """Run a statement, and return its cursor."""
+        return self._connection.execute(TABLE_NAME.sub(self._table, statement), *parameters)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._connection, name)
+
+
+class SqlByUrl(UrlClients, sb.Sql):
+    """A subclass also inherits from the clients of a dialect.
+
+    Attributes:
+        levels: The level by which each value of `--isolation` is judged.
+    """
+
+    options = (replace(READ_OPTION, default="primary"), replace(ISOLATION_OPTION, default="serializable"))
+    levels: Mapping[str, str]
+
+    def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> Any:
+        return OwnTable(super().open(node, options, deadline_s, writable), node.members.name)
+
+    def remove(self, cluster: sb.Members) -> None:
+        with closing(self.open(cluster.nodes[0], {}, CALL_S, writable=True)) as connection:
+            connection.execute("DROP TABLE IF EXISTS splitbrain")
+
+    def find_level(self, options: Mapping[str, Any]) -> str:
+        return self.levels[options["isolation"]]
