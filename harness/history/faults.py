@@ -25,7 +25,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.verdicts.fault_facts import NO_KINDS, FaultFacts, find_facts
 
 NOT_DONE: Final = frozenset({"no-target", "nothing-to-cut", "unknown-fault"})
@@ -141,6 +141,9 @@ class _WindowBuilder:
         self._invocations: dict[str, Op] = {}  # the running ones, by function
 
     def add(self, op: Op) -> None:
+        if op.f == LEADER_SEEN and _read_fields(op).get("node") is None:
+            # No node stands out, so the roles of earlier faults came from a wrong guess.
+            self.windows = {number: replace(window, roles=(), phase="") for number, window in self.windows.items()}
         verb, _, kind = op.f.partition("-")
         if not kind or verb not in ("start", "stop"):
             return

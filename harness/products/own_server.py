@@ -169,6 +169,7 @@ class OwnServer(System):
         system = copy.copy(self)
         system.settings = settings
         system.ports = ports
+        system.has_shards = bool(settings["leader_command"])  # the answers will show
         system.only_leader_answers = bool(settings["only_leader_answers"])
         # Outside a container, a server that is not given our folder may have one of its own.
         system.may_hold_old_data = not needs_image and "{data}" not in insert_values(settings["server"])

@@ -515,10 +515,12 @@ class Controller:
         """Return a context in which each new leader is recorded, if the faults depend on that.
 
         Episodes wait for elections. Other faults need it only if they aim at a leader that the system does not name.
+        Where there may be several leaders, a story needs the shard of each.
         """
         is_needed = parts.script.follows_system
         may_need_inference = self._is_real and any(needs_leader(fault) for fault in parts.script.faults)
-        if not is_needed and not may_need_inference:
+        may_need_shards = self.system.has_shards and bool(parts.script.faults)
+        if not is_needed and not may_need_inference and not may_need_shards:
             return nullcontext()
 
         def record_leader(event: Op) -> None:

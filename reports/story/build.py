@@ -40,7 +40,8 @@ from splitbrain.reports.story.moments import Narrator, find_deleted_changes
 from splitbrain.reports.story.nodes import build_node_rows, with_fault_starts
 from splitbrain.reports.story.observers import add_observers
 from splitbrain.reports.story.recoveries import find_slow_recoveries
-from splitbrain.reports.story.relations import Relations, find_deletion, select_shards
+from splitbrain.reports.story.relations import Relations, find_deletion
+from splitbrain.reports.story.shards import select_shards
 from splitbrain.reports.story.structure import (
     AnomalyGroup,
     Moment,
@@ -271,7 +272,8 @@ def _relate(
     return Relations(
         example=example,
         faults=[fault for fault in result.faults if fault.proven or is_foreign],
-        events=select_shards(sources.events, example),
+        events=select_shards(sources.events, example, history),
+        has_shards=any(event.shard for event in sources.events),
         nodes=nodes,
         needed_faults=sources.needed_faults,
     )

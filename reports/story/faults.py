@@ -53,10 +53,11 @@ def find_sides(fault: FaultEvidence) -> list[list[str]]:
     return [[sanitize(node, limit=80) for node in side] for side in fault.sides]
 
 
-def describe_fault_start(fault: FaultEvidence) -> str:
+def describe_fault_start(fault: FaultEvidence, *, has_shards: bool = False) -> str:
     """Say how a fault begins, such as "n2, the leader, is killed"."""
+    targets = _name_targets(fault, "the leader of a shard" if has_shards else "the leader")
     if _is_plain_cut(fault):
-        return _describe_partition(fault)
+        return _describe_partition(fault, targets)
     kind = sanitize(fault.kind, WORD_LIMIT)
     if not fault.nodes:
         return f"The fault {kind} begins."
@@ -64,11 +65,11 @@ def describe_fault_start(fault: FaultEvidence) -> str:
     if fault.program:
         program = sanitize(fault.program, WORD_LIMIT)
         if verbs is not None:
-            return f"The program {program} on {_name_targets(fault)} {_inflect(verbs.start, 1)}."
+            return f"The program {program} on {targets} {_inflect(verbs.start, 1)}."
         return f"The fault {kind} begins for the program {program} on {_join_nodes(fault.nodes)}."
     if verbs is not None:
         crash_point = f" {sanitize(fault.crash_point, limit=120)}" if fault.crash_point else ""
-        return f"{_name_targets(fault)} {_inflect(verbs.start, len(fault.nodes))}{crash_point}."
+        return f"{targets} {_inflect(verbs.start, len(fault.nodes))}{crash_point}."
     meaning = f": {sanitize(fault.facts.summary, limit=120)}" if fault.facts.summary else ""
     return f"The fault {kind} begins on {_join_nodes(fault.nodes)}{meaning}."
 
@@ -103,7 +104,7 @@ def _inflect(verb: tuple[str, str], subject_count: int) -> str:
     return sanitize(singular if subject_count == 1 else plural, limit=120)
 
 
-def _describe_partition(fault: FaultEvidence) -> str:
+def _describe_partition(fault: FaultEvidence, targets: str) -> str:
     sides = find_sides(fault)
     if not sides:
         return f"The network is cut: {sanitize(fault.detail, limit=80)}."
@@ -111,13 +112,13 @@ def _describe_partition(fault: FaultEvidence) -> str:
     if len(first) != 1:
         return f"The network splits into {' '.join(first)} and {' '.join(second)}."
     rest = f"the other {_spell_number(len(second))}" if len(second) > 1 else _join_nodes(second)
-    return f"The network cuts {_name_targets(fault)} off from {rest}."
+    return f"The network cuts {targets} off from {rest}."
 
 
-def _name_targets(fault: FaultEvidence) -> str:
+def _name_targets(fault: FaultEvidence, leader: str) -> str:
     """Name a fault's nodes, and point out a single leader."""
     if len(fault.nodes) == 1 and fault.roles[:1] == ("leader",):
-        return f"{_join_nodes(fault.nodes)}, the leader,"
+        return f"{_join_nodes(fault.nodes)}, {leader},"
     return _join_nodes(fault.nodes)
 
 

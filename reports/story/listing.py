@@ -40,8 +40,9 @@ def _list_entries(result: Result, sources: StorySources) -> Iterator[tuple[int, 
     history = sources.history
     if history is None:
         return
+    has_shards = any(event.shard for event in sources.events)
     for fault in backdate_fault_ends(result.faults, history.fault_events):
-        yield fault.start_ns, describe_fault_start(fault)
+        yield fault.start_ns, describe_fault_start(fault, has_shards=has_shards)
         if fault.stop_ns is not None:
             yield fault.stop_ns, describe_fault_end(fault)
     for row in range(len(history.operations)):

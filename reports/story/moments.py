@@ -173,7 +173,7 @@ class Narrator:
         return _DraftMoment(
             time_ns=self._place_fault_ns(fault),
             form="fault",
-            text=describe_fault_start(fault),
+            text=describe_fault_start(fault, has_shards=self.relations.has_shards),
             weight=weight,
             nodes=fault.nodes,
             stop_ns=fault.stop_ns,

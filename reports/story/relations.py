@@ -20,7 +20,7 @@ A fault is related if:
 - it was active when a change that is lost was acknowledged;
 - nothing else explains why the victim lacks the change, and it hit the victim shortly before the change was made.
 
-Where several nodes lead, only the elections of the shards that served the operations count.
+Where several nodes lead, only the elections of the shards that served the operations count (`shards.py`).
 
 An upgrade is related if it came between the operations. If none did, the last one before them is.
 
@@ -62,6 +62,7 @@ class Relations:
         events: The log events, by time.
         nodes: The rows of the nodes, by name.
         needed_faults: As in `StorySources`.
+        has_shards: Whether several nodes led side by side. `events` then lacks the elections of unrelated shards.
     """
 
     example: AnomalyExample
@@ -69,6 +70,7 @@ class Relations:
     events: Sequence[LogEvent]
     nodes: Mapping[str, NodeRow]
     needed_faults: Sequence[str] | None = None
+    has_shards: bool = False
 
     # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -241,8 +243,8 @@ class Relations:
 
     def _hits_leader(self, fault: FaultEvidence) -> bool:
         """Whether a fault hit a leader, and not just that of a shard which has nothing to do with the example."""
-        shard_leaders = {election.node for election in self._all_elections if election.shard}
-        return "leader" in fault.roles and not (shard_leaders and shard_leaders.isdisjoint(fault.nodes))
+        is_own_shard = any(election.node in fault.nodes for election in self._all_elections)
+        return "leader" in fault.roles and (is_own_shard or not self.has_shards)
 
     def _touches(self, fault: FaultEvidence, call: ClientCall) -> bool:
         """Whether a fault hit an operation's node while it ran, or hit the leader that it waited for."""
@@ -487,27 +489,6 @@ class Relations:
         if not suspects and not origin.node:
             suspects = [fault for fault in later if fault.facts.crashes]
         return on_victim + restarts[:1] + suspects[:1]
-
-
-def select_shards(events: Sequence[LogEvent], example: AnomalyExample) -> Sequence[LogEvent]:
-    """Leave out the events of the shards whose leaders acknowledged none of the example's operations.
-
-    If it is unknown which shard served them, no election is left: any of them might be of another shard.
-    """
-    elections = [event for event in events if event.shard and event.kind == "elected"]
-    if not elections or example.fault:
-        return events
-    successes = [call for call in example.calls if call.status == "ok"]
-    shards = set()
-    for call in successes:
-        own = [election for election in elections if election.node == call.node]
-        earlier = [election for election in own if election.time_ns <= answer_ns(call)]
-        # A new leader may answer before the harness has noticed it.
-        shards |= {election.shard for election in earlier[-1:] or own[:1]}
-    first_shards = {election.shard for election in elections if election.time_ns < 0}
-    if len(shards & first_shards) > 1 and len(example.keys) < 2:
-        shards.clear()  # nodes of several shards answered for one key, so they pass requests on
-    return [event for event in events if not event.shard or event.shard in shards]
 
 
 def answer_ns(call: ClientCall) -> int:

@@ -29,6 +29,7 @@ from splitbrain.reports.story.logs import (
     read_lines,
     read_origin,
 )
+from splitbrain.reports.story.shards import backdate_takeovers
 
 EXPERIMENTS_FILE: Final = "tried.json"
 
@@ -89,7 +90,7 @@ def read_run_contents(
 
     history, history_error = _try_read_history(run.history_path)
     if history is not None:
-        events = _with_seen_leaders(events, find_seen_leaders(history.fault_events))
+        events = _with_seen_leaders(events, backdate_takeovers(find_seen_leaders(history.fault_events), history))
 
     experiments = read_experiments(run)
     instruments = experiments.instruments

@@ -279,3 +279,34 @@ def test_a_node_without_known_roles_gets_a_row_that_shows_its_fault() -> None:
     story = build_story(msgspec.structs.replace(result, faults=(cut,)), StorySources(history, [FIRST_ELECTION]))
     [row] = [line.plain for line in draw_story(story, 120) if line.plain.startswith(" n2")]
     assert "partition" in row
+
+
+# ── several leaders, or none ─────────────────────────────────────────────────────────────────────────────────────────
+
+
+def sighting(time_ms: int, node: str | None, known_by: str = "status", **leaders: int) -> Op:
+    value = {"node": node, "known_by": known_by, "leaders": leaders}
+    return Op(index=0, time=time_ms * MS, process=NEMESIS, type="info", f=LEADER_SEEN, value=value)
+
+
+def test_a_story_names_only_the_leaders_of_the_shard_that_lost_the_write() -> None:
+    seen = [sighting(1, "n3", n1=1, n3=2), sighting(300, "n4", n1=1, n4=2), sighting(500, "n2", n4=2, n2=1)]
+    faults = [
+        msgspec.structs.replace(fault, roles=("leader",)) for fault in (kill("n3", 200, 2000), kill("n1", 400, 2000))
+    ]
+    assert story_steps(record(MISSED), faults, find_seen_leaders(seen)) == [
+        WRITE,
+        "n1, the leader of a shard, is killed.",
+        "n2 takes over the shard of n1.",
+        READ,
+    ]
+
+
+def test_a_story_names_no_shard_if_followers_pass_writes_on() -> None:
+    seen = [sighting(1, "n4", n3=1, n4=2), sighting(300, "n2", n4=2, n2=1)]
+    assert story_steps(record(MISSED), events=find_seen_leaders(seen)) == [WRITE, READ]
+
+
+def test_a_story_names_no_leader_whose_guess_was_taken_back() -> None:
+    seen = [sighting(20, "n1", "traffic"), sighting(300, "n2", "traffic"), sighting(400, None, "turns")]
+    assert story_steps(record(MISSED), events=find_seen_leaders(seen)) == [WRITE, READ]

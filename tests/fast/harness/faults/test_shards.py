@@ -1,0 +1,169 @@
+"""Several leaders, or none: who they are, which one a fault hits, and when none is guessed."""
+
+import asyncio
+import random
+
+import pytest
+
+from splitbrain.harness.environments.docker.network import IptablesNet
+from splitbrain.harness.faults.leaders import Leaders
+from splitbrain.harness.faults.nemesis import FaultNemesis
+from splitbrain.harness.faults.schedule.script import FaultScript, FaultState
+from splitbrain.harness.faults.shards import Shards
+from splitbrain.harness.generator.context import ThreadContext
+from splitbrain.harness.history.circumstances import ClusterStatus
+from splitbrain.harness.history.faults import fault_windows
+from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.harness.interfaces.lifecycle import Lifecycle
+from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import PlannedFault
+from tests.support import idle_time
+from tests.support.memory_nodes import MemoryNodes
+
+NODES = ("n1", "n2", "n3", "n4", "n5", "n6")
+CALM = {"n1": "n1", "n2": "n2", "n3": "n3", "n4": "n3", "n5": "n1", "n6": "n2"}
+
+
+def yes_or_no(answers):
+    return {node: leader if leader == node else "" for node, leader in answers.items()}
+
+
+@pytest.mark.parametrize("form", [dict, yes_or_no])
+@pytest.mark.parametrize("seed", range(20))
+def test_the_leader_of_each_shard_is_followed_through_cuts_and_kills(seed, form):
+    draw = random.Random(seed)
+    truth = dict(CALM)
+    shards = Shards()
+    shards.update(form(truth))
+    expected = dict(shards.leaders)
+    for _ in range(12):
+        shard = draw.choice(sorted(expected))
+        old = expected[shard]
+        [new] = [node for node in NODES if truth[node] == old and node != old]
+        truth[new] = expected[shard] = new
+        is_killed = draw.random() < 0.5
+        shards.update(form({node: truth[node] for node in NODES if not (is_killed and node == old)}), hit={old})
+        shards.update(form(truth))  # it is back, and still believes that it leads
+        assert shards.leaders == expected
+        truth[old] = new
+        shards.update(form(truth))
+        assert {each.number: each.leader for each in shards.describe()} == expected
+
+
+def test_a_successor_whose_predecessor_is_unclear_is_linked_to_no_shard():
+    shards = Shards()
+    shards.update(yes_or_no(CALM))
+    shards.update({"n3": "n3", "n4": "", "n5": "n5", "n6": ""}, hit={"n1", "n2"})
+    newest = shards.describe()[-1]
+    assert (newest.leader, newest.old_leader, newest.number) == ("n5", None, 4)
+
+
+def build_cluster():
+    nodes = MemoryNodes(NODES)
+    cluster = Cluster()
+    cluster.nodes = NODES
+    cluster.net = IptablesNet(nodes.control())
+    return nodes, cluster
+
+
+def cut(answers, faults):
+    """Inject and lift these partitions, in a cluster whose nodes always give the same answers."""
+    _, cluster = build_cluster()
+
+    async def ask():
+        return ClusterStatus.from_answers(answers, len(NODES))
+
+    nemesis = FaultNemesis(Plan(nodes=6), faults, cluster, Leaders(cluster, ask).cluster_status)
+
+    async def play():
+        events = []
+        for index in range(len(faults)):
+            for f in ("start-partition", "stop-partition"):
+                events.append(await nemesis.invoke(Op(process=NEMESIS, f=f, value={"planned": index})))
+        return events
+
+    return fault_windows(idle_time.run(play()))
+
+
+def test_episodes_aim_at_each_leader_in_turn_and_stay_in_their_shard():
+    faults = []
+    for number in range(3):
+        for target in ("follower-1", "leader", "followers"):
+            faults.append(PlannedFault(kind="partition", target=target, episode=f"e#{number}", draw=number))
+    windows = cut(CALM, faults)
+    pairs = {(*follower.nodes, *leader.nodes) for follower, leader in zip(windows[::3], windows[1::3], strict=True)}
+    assert pairs == {("n5", "n1"), ("n6", "n2"), ("n4", "n3")}
+    assert {window.nodes for window in windows[2::3]} == {("n4", "n5", "n6")}
+
+
+def test_the_first_shard_depends_on_the_seed():
+    faults = [PlannedFault(kind="partition", target="leader", draw=draw) for draw in range(20)]
+    assert {cut(CALM, [fault])[0].nodes for fault in faults} == {("n1",), ("n2",), ("n3",)}
+
+
+def test_where_every_node_leads_faults_take_turns_and_name_no_role():
+    windows = cut({node: node for node in NODES}, [PlannedFault(kind="partition", target="leader")] * 6)
+    assert [(window.nodes, window.roles) for window in windows] == [((node,), ()) for node in NODES]
+
+
+def test_a_fault_waits_for_the_successor_in_its_own_shard():
+    fault = PlannedFault(kind="kill", target="leader", until="elected", duration_s=0.0, episode="e#1")
+    script = FaultScript.of([fault], Lifecycle(), time_limit_s=60)
+    context = ThreadContext.start(1, random.Random(0))
+
+    def see(script, time_ns, *leaders):
+        value = {"node": leaders[-1], "known_by": "status", "leaders": dict.fromkeys(leaders, 1)}
+        return script.update(context, Op(process=NEMESIS, type="info", f=LEADER_SEEN, time=time_ns, value=value))
+
+    script = see(script, 1, "n1", "n2")
+    script = script._with_state(0, FaultState(stage="starting"))
+    hit = {"planned": 0, "nodes": ["n1"], "roles": ["leader"]}
+    script = script.update(context, Op(process=NEMESIS, type="ok", f="start-kill", time=2, value=hit))
+    assert see(see(script, 3, "n1", "n6"), 4, "n6", "n5").states[0].elected_ns == 4
+
+
+def infer(links, writes):
+    """Return what is announced for servers that cannot be asked. `links` and `writes` are functions of the step."""
+    nodes, cluster = build_cluster()
+    announced = []
+
+    async def ask():
+        return ClusterStatus(None, is_known=False)
+
+    async def talk():
+        leaders = Leaders(cluster, ask)
+        async with leaders.follow(lambda op: announced.append(op.value["node"])):
+            for step in range(40):
+                for sender, receiver in links(step):
+                    nodes.passed[nodes.addresses[sender], receiver] += 20
+                for process, key, node in writes(step):
+                    leaders.on_event(Op(process=process, f="write", key=key, node=node).ok())
+                await asyncio.sleep(0.1)
+
+    idle_time.run(talk())
+    return announced
+
+
+def star(hub):
+    return [(hub, node) for node in NODES if node != hub]
+
+
+def test_the_busiest_shard_is_not_taken_for_the_leader():
+    assert infer(lambda _: [("n3", "n4")], lambda _: []) == [None]
+    assert infer(lambda _: star("n3"), lambda _: []) == ["n3"]
+
+
+def test_a_guess_is_taken_back_if_each_key_has_its_own_node():
+    assert infer(lambda _: star("n3"), lambda step: [(step, f"k{step % 2}", NODES[step % 2])]) == ["n3", None]
+    assert infer(lambda _: star("n3"), lambda step: [(step, f"k{step % 3}", NODES[step % 2])]) == ["n3"]
+
+
+def test_a_guess_that_keeps_changing_without_a_fault_is_taken_back():
+    assert infer(lambda step: star(NODES[step // 7]), lambda _: [])[-1] is None
+
+
+def test_a_guess_that_is_taken_back_leaves_no_roles():
+    hit = Op(process=NEMESIS, type="ok", f="start-kill", value={"nodes": ["n3"], "roles": ["leader"]})
+    retraction = Op(process=NEMESIS, type="info", f=LEADER_SEEN, value={"node": None, "known_by": "turns"})
+    assert [window.roles for window in (*fault_windows([hit]), *fault_windows([hit, retraction]))] == [("leader",), ()]
