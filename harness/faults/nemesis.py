@@ -63,7 +63,7 @@ class FaultNemesis:
         self.lock = asyncio.Lock()
         self.phases = NodePhases(faults)
         self._plan = plan
-        self._faults = faults
+        self._faults = list(faults)
         self._cluster = cluster
         self._hit_nodes = plan.hit_nodes() if plan.services else cluster.nodes
         self._find_cluster_status = find_cluster_status
@@ -79,8 +79,14 @@ class FaultNemesis:
         self._stand_in_index = -1
         self._shard_of_episode: dict[str, int] = {}
         self._leader_hits: Counter[int] = Counter()  # by shard
-        if isinstance(cluster.disks, TearsWrites) and any(find_fault(fault.kind).loses_unsynced for fault in faults):
+        kinds = [fault.kind for fault in faults] or plan.nemesis  # without a list, `add` brings the faults
+        if isinstance(cluster.disks, TearsWrites) and any(find_fault(kind).loses_unsynced for kind in kinds):
             cluster.disks.watch_names()  # only now: the set-up stands for an installation that was made long ago
+
+    def add(self, fault: PlannedFault) -> int:
+        """Append a fault without a trigger to the list, and return its index."""
+        self._faults.append(fault)
+        return len(self._faults) - 1
 
     async def invoke(self, op: Op) -> Op:
         async with self.lock:

@@ -144,14 +144,14 @@ class OwnServer(System):
     settings: Mapping[str, Any] = {option.name: option.default for option in options}
     _current_folder = ""  # set if the servers run on this machine
 
-    def with_plan(self, plan: Plan) -> Self:
+    def with_plan(self, plan: Plan, *, needs_client: bool = True) -> Self:
         """Return a copy that runs the plan's commands.
 
         Raises:
             PlanError: A command, an image or a file that the plan needs is missing, or a placeholder is mistyped.
         """
         settings = {**self.settings, **plan.options}
-        if not settings.get("client"):
+        if needs_client and not settings.get("client"):
             raise PlanError("Say how clients reach your server: --client URL or CMD (docs/how-to/test-your-system.md).")
         environment = environment_traits(plan.on)
         if not settings["server"] and not environment.attaches:

@@ -18,6 +18,7 @@ import asyncio
 import logging
 import signal
 import sys
+import threading
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
@@ -67,6 +68,7 @@ from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.audit import Auditor, can_audit
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
 from splitbrain.harness.runs.default_faults import without_clock_faults
+from splitbrain.harness.runs.driver import Controls, Driver
 from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.kept_files import copy_folders
 from splitbrain.harness.runs.observer import Observer
@@ -111,15 +113,10 @@ class UnreachableClockError(PlanError):
 
 
 @dataclass(frozen=True)
-class _RunParts:
+class _RunParts(Controls):
     """What the set-up phase creates, and the later phases work with."""
 
-    cluster: Cluster
     script: FaultScript
-    leaders: Leaders
-    nemesis: FaultNemesis
-    recorder: Recorder
-    interpreter: Interpreter
     servers: ServerWatch
     auditor: Auditor | None
 
@@ -135,6 +132,7 @@ class Controller:
         judges_sessions: Whether a checker treats each process as one session.
         may_skip_clocks: As in `Test`.
         ends_at_exit: Whether the main phase on real nodes ends once a server has exited without an excuse.
+        driver: Makes the operations and the faults instead of the plan, which is then replaced by what it made.
 
     The run fills in these:
         violation: What `find_violation` found; "" if nothing.
@@ -158,6 +156,7 @@ class Controller:
     judges_sessions: bool = False
     may_skip_clocks: bool = False
     ends_at_exit: bool = False
+    driver: Driver | None = None
 
     violation: str = ""
     interrupt_count: int = 0
@@ -296,14 +295,16 @@ class Controller:
             servers.begin_recovery()
             async with servers.finding_dead() if self._is_real else nullcontext():
                 final_index = await self._recover_and_read(parts)
-                self.exact = build_exact_plan(self.plan, faults, recorder.events, final_index)
+                if self.driver is None:
+                    self.exact = build_exact_plan(self.plan, faults, recorder.events, final_index)
                 ask = partial(ask_node, self._create_probe_opener(cluster), timeout_s=self.plan.op_timeout_s)
                 may_write = self._is_real and self.workload.is_audited and not self.violation
-                await servers.record_final_states(recorder, ask, may_write=may_write)
+                await servers.record_final_states(recorder, None if self.driver else ask, may_write=may_write)
             if not self._is_real:
                 await self._audit_finally(parts)
         finally:
             try:
+                self._adopt_plan_of_driver()
                 servers.write(self.run, auditor.audits if auditor else ())
                 self._close_history(recorder)  # before any wait, which a signal could cancel
             finally:
@@ -311,6 +312,12 @@ class Controller:
             self.problems.extend(interpreter.problems)
             for problem in interpreter.problems:
                 self.run.log("problem", text=problem)
+
+    def _adopt_plan_of_driver(self) -> None:
+        """The run is judged by the faults that happened, not by those that the driver might have asked for."""
+        if self.driver is not None:
+            self.plan = self.exact = self.driver.describe(self.plan)
+            self.run.write("plan.json", self.plan.to_json())
 
     def _enter_phase(self, phase: str) -> None:
         if self._is_cancelled and phase not in LAST_PHASES:
@@ -418,11 +425,14 @@ class Controller:
             upgrading,
             self._audit_between_episodes(parts),
         ):
-            generator = self._build_main_generator(parts.script)
-            if self._is_real and triggers is None and not plan.upgrade_options:
-                # Otherwise the faults would last until the clients that they block have given up.
-                generator = [generator, LiftAtOnce(parts.nemesis.lifting_ops)]
-            await interpreter.run(generator, stop=stop, impatient=self.workload.roles(plan).impatient)
+            if self.driver is not None:
+                await self.driver.run_main_phase(parts)
+            else:
+                generator = self._build_main_generator(parts.script)
+                if self._is_real and triggers is None and not plan.upgrade_options:
+                    # Otherwise the faults would last until the clients that they block have given up.
+                    generator = [generator, LiftAtOnce(parts.nemesis.lifting_ops)]
+                await interpreter.run(generator, stop=stop, impatient=self.workload.roles(plan).impatient)
 
         self._enter_phase("heal")
         async with _deadline("heal", DEADLINES_S["heal"]):
@@ -622,7 +632,7 @@ class Controller:
 
     def _build_fault_script(self, streams: Streams) -> FaultScript:
         plan = self.plan
-        faults = draw_faults(plan, streams)
+        faults = draw_faults(plan, streams) if self.driver is None else ()
         # Only on real nodes does it take time to inject, prove and lift a fault.
         keeps_pauses = plan.faults is None and self._is_real
         return FaultScript.of(
@@ -704,6 +714,9 @@ class Controller:
         recorder = parts.recorder
         recorder.record(Op(process=NEMESIS, type="info", f=FINAL_READS))
         final_index = len(recorder.events)
+        if self.driver is not None:
+            await self.driver.run_final_reads()
+            return final_index
         if plan.operations is not None:
             reads = build_final_script(plan.operations, plan.concurrency)
         else:
@@ -844,8 +857,9 @@ class Controller:
                 loop.call_soon_threadsafe(cancel_run)
 
         previous_handlers = {}
-        for number in (signal.SIGINT, signal.SIGTERM):
-            previous_handlers[number] = signal.signal(number, handle_signal)
+        if threading.current_thread() is threading.main_thread():  # else the driver gets the signals
+            for number in (signal.SIGINT, signal.SIGTERM):
+                previous_handlers[number] = signal.signal(number, handle_signal)
         try:
             yield
         finally:

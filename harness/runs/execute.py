@@ -7,7 +7,7 @@
 
 `execute` prints nothing and writes no reports: observers show a run, and `keep.py` stores it.
 
-Limits: `execute` must run in the main thread of a process, because it handles Ctrl-C.
+Limits: `execute` must run in the main thread of a process, because it handles Ctrl-C. With a driver, it need not.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs.client_logs import logging_to
 from splitbrain.harness.runs.controller import Controller, UnreachableClockError
+from splitbrain.harness.runs.driver import Driver
 from splitbrain.harness.runs.early_stop import watch_for_violation
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.observer import Observer
@@ -61,6 +62,7 @@ def execute(
     record: Detail = "nothing",
     processor_limit_s: float | None = None,
     ends_at_exit: bool = False,
+    driver: Driver | None = None,
 ) -> FinishedRun:
     """Run a test, and judge it. If the run itself fails, the result says so.
 
@@ -69,6 +71,7 @@ def execute(
         record: For a simulated run: what `FinishedRun.recording` lists.
         processor_limit_s: For a simulated run: the processor seconds after which it fails (`processor_limit.py`).
         ends_at_exit: For a real run: whether its main phase ends once a server has exited without an excuse.
+        driver: For a real run: what makes its operations and faults, instead of the plan.
 
     Raises:
         RunInterrupted: The user ended the run. It is a KeyboardInterrupt.
@@ -96,11 +99,12 @@ def execute(
         judges_sessions=judges_sessions(test),
         may_skip_clocks=test.may_skip_clocks,
         ends_at_exit=ends_at_exit,
+        driver=driver,
     )
     with _hiding_passwords(test, run), watch_for_violation(test, run.history_path) as find_violation:
         controller.find_violation = find_violation
         failure = _run_controller(controller, processor_limit_s)
-    test = replace(test, plan=controller.plan)  # the controller may have removed clock faults
+    test = replace(test, plan=controller.plan)  # the controller may have removed clock faults, or taken the driver's
     interrupted = controller.interrupt_count > 0
     if interrupted and not run.history_path.exists():
         raise KeyboardInterrupt

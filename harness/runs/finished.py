@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.base import output
@@ -33,6 +34,7 @@ class FinishedRun:
         started_ns: The environment's clock when the history began.
         file_operations: The servers' file calls in the main phase, rarest first; empty unless the plan traces files.
         crashed_in: The phases in which a server was crashed (`faults/phases.py`).
+        find_folder: Returns the folder with the run's page, for the message of a failed assertion; None without one.
 
     Only a simulated run has these:
         digest: A hash of everything that happened on the event loop.
@@ -50,6 +52,7 @@ class FinishedRun:
     started_ns: int = 0
     file_operations: tuple[FileOperation, ...] = ()
     crashed_in: frozenset[str] = frozenset()
+    find_folder: Callable[[], Path] | None = field(default=None, compare=False)
     digest: str = ""
     history_digest: str = ""
     logs: Mapping[str, Sequence[str]] = field(default_factory=dict)
@@ -90,10 +93,17 @@ class FinishedRun:
 
     def _assert_outcome_in(self, *accepted: Outcome) -> None:
         __tracebackhide__ = True
+        if self.result.interrupted or self.result.outcome not in accepted:
+            raise AssertionError(self.describe())
+
+    def kept_in(self, folder: Path) -> FinishedRun:
+        """Return the run, knowing that this folder has its page."""
+        return replace(self, find_folder=lambda: folder)
+
+    def describe(self) -> str:
+        """Return the outcome, an example of each kind of anomaly, and where the page is."""
         result = self.result
         outcome = "interrupted" if result.interrupted else result.outcome
-        if outcome in accepted:
-            return
         lines = [f"{outcome}: {result.headline}"]
         if result.reason:
             lines.append(result.reason)
@@ -102,7 +112,9 @@ class FinishedRun:
             first_of_each_kind.setdefault(anomaly.name, anomaly.sentence)
         lines += [f"{name}: {sentence}" for name, sentence in first_of_each_kind.items()]
         lines.append(f"({result.title}, seed {self.plan.seed})")
-        raise AssertionError(output.escape_multiline("\n".join(lines)))
+        if self.find_folder is not None:
+            lines.append(f"page: {self.find_folder() / 'report.html'}")
+        return output.escape_multiline("\n".join(lines))
 
 
 class RunInterrupted(KeyboardInterrupt):

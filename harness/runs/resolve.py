@@ -409,7 +409,7 @@ def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
     """Return the system with the plan's lifecycle, and with its `--server` and `--client` commands if it has any."""
     system = system.with_lifecycle(plan.options)
     if isinstance(system, OwnServer):
-        system = system.with_plan(plan)
+        system = system.with_plan(plan, needs_client=bool(workload.operations))
     if url_clients := find_url_clients(plan.options):
         return with_url_clients(system, url_clients, plan)
     if plan.options.get(CLIENT.name):

@@ -162,10 +162,11 @@ class ServerWatch:
             self._leaders.append(cluster_status.leader)
         return cluster_status
 
-    async def record_final_states(self, recorder: Recorder, ask: AskNode, *, may_write: bool = False) -> None:
+    async def record_final_states(self, recorder: Recorder, ask: AskNode | None, *, may_write: bool = False) -> None:
         """After the final reads, find out whether each server runs, is ready and serves.
 
         Args:
+            ask: None if the final reads cannot be repeated.
             may_write: Whether `ask` may also be given writes, as in `refused_writes.py`.
         """
         lifecycle = self._system.lifecycle
@@ -189,10 +190,11 @@ class ServerWatch:
                         state = await self._wait_until_ready(node, deadline_s, is_in_vain)
                     self._states[node] = state
 
-        await self._wait_for_service(recorder.events, ask, deadline_s, is_in_vain)
+        if ask is not None:
+            await self._wait_for_service(recorder.events, ask, deadline_s, is_in_vain)
         if RUNNING in self._states.values() and any_final_read_succeeded(recorder.events):
             await self._wait_until_all_parts_work(deadline_s, is_in_vain)
-            if may_write and has_recovered and not has_failed:
+            if ask is not None and may_write and has_recovered and not has_failed:
                 await self._wait_for_writes(recorder.events, ask, deadline_s)
         if self._leaders:  # note who leads at the end
             with suppress(InfrastructureError, TimeoutError):

@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import msgspec
 
+from splitbrain.harness.archive.store import default_store
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
 from splitbrain.harness.publishing.keep import begin_run, keep
-from splitbrain.harness.runs.execute import execute, execute_in_scratch
+from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.processor_limit import choose_limit_s
-from splitbrain.harness.runs.resolve import require_available, resolve
+from splitbrain.harness.runs.resolve import Test, require_available, resolve
 
 if TYPE_CHECKING:
     from splitbrain.workloads.protocol import Workload
@@ -31,7 +34,8 @@ def run_plan(
         plan: A `Plan`, or the fields that differ from the system's defaults, as in a plan file. If its
             system is a Python file, that is loaded.
         system, workload: Objects of your own, instead of those that the plan names.
-        store: Where to keep the run with its reports; None to leave no files.
+        store: Where to keep the run with its reports; With None, a valid run leaves no files. Any other real one is
+            kept in the default store, and so is a simulated one once an assertion about it fails.
 
     Raises:
         PlanError, InfrastructureError: `splitbrain run` would refuse the plan on this machine.
@@ -42,12 +46,27 @@ def run_plan(
         plan = {**plan, "system": allow_if_file(plan["system"])}
     test = resolve(plan, system=system, workload=workload)
     require_available(test)
-    if store is None:
-        return execute_in_scratch(test)
+    if store is not None:
+        return _execute_and_keep(test, store)
+    if test.environment.is_simulated:
+        finished = execute_in_scratch(test)
+        if finished.history is None:
+            return finished
+        # Most simulated runs are never looked at, and the seed gives the same run again.
+        return replace(finished, find_folder=cache(lambda: _execute_and_keep(test, default_store()).run.path))
+    with scratch_folder(in_memory=False) as folder:
+        finished = execute(test, folder)
+        if finished.result.outcome == "valid":
+            return finished
+        kept = keep(finished, default_store()).run
+    return replace(finished, run=kept).kept_in(kept.path)
+
+
+def _execute_and_keep(test: Test, store: Path) -> FinishedRun:
     folder = begin_run(test, store)
     finished = execute(test, folder, record="messages", processor_limit_s=choose_limit_s(test.plan))
     keep(finished, store)
-    return finished
+    return finished.kept_in(folder)
 
 
 def allow_if_file(system: str, folder: Path = Path()) -> str:

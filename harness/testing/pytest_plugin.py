@@ -1,9 +1,12 @@
-"""The pytest plug-in: runs a test under `@simulate` once for each seed, and shrinks the run if the test fails.
+"""The pytest plug-in: gives a test real servers, or runs it under `@simulate` once for each seed.
+
+A test with the mark `cluster` receives running servers as the fixture `cluster` (`cluster.py`). When its body has
+ended, the run is judged, and the test fails unless the run is valid.
 
     pytest --splitbrain-seeds 200
 
-The test receives the finished run as the fixture `judged`. If the test fails and the run has a violation, the run is
-shrunk, and the report shows the anomaly, the story and the command that repeats this seed.
+A test under `@simulate` receives the finished run as the fixture `judged`. If the test fails and the run has a
+violation, the run is shrunk, and the report shows the anomaly, the story and the command that repeats this seed.
 
 The body of the test sees only valid runs and violations. A run that failed or is inconclusive fails the test. An
 untested one is skipped if other seeds can make up for it; if all seeds of a test are skipped, the session fails.
@@ -17,18 +20,21 @@ import os
 import re
 import shlex
 import sys
+from collections.abc import Generator, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
 from splitbrain.harness.base import output
-from splitbrain.harness.base.errors import SplitbrainError
+from splitbrain.harness.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.randomness import set_order
 from splitbrain.harness.testing.seeds import MARK, SimulateArguments
 
 if TYPE_CHECKING:
     from splitbrain.harness.runs.finished import FinishedRun
+    from splitbrain.harness.testing.cluster import RunningCluster
 
 SEEDS_DEFAULT: Final = 20
 SHRINK_BUDGET_S: Final = 30.0
@@ -38,6 +44,8 @@ OUTCOME: Final = "splitbrain_outcome"
 """The attribute of a test's report that has the outcome of its run. Pytest-xdist passes it on."""
 TERMINAL: Final = pytest.StashKey[int]()
 """A copy of standard error that pytest does not capture."""
+DRIVEN_RUN: Final = pytest.StashKey["DrivenRun"]()
+"""The run behind a test's fixture `cluster`."""
 
 
 class UntestedTests:
@@ -68,6 +76,7 @@ class UntestedTests:
 def pytest_configure(config: pytest.Config) -> None:
     """Watch for tests that prove nothing, and copy standard error now, while it is not captured."""
     config.pluginmanager.register(UntestedTests())
+    config.addinivalue_line("markers", "cluster(file, **fields): the plan of splitbrain's fixture `cluster`")
     descriptor = os.dup(2)
     config.stash[TERMINAL] = descriptor
     config.add_cleanup(lambda: os.close(descriptor))
@@ -176,18 +185,78 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> None:
     finished = _find_run(pyfuncitem)
     if finished is None or finished.result.outcome == "violation":
         return
-    try:
-        finished.assert_valid()
-    except AssertionError as error:
-        message = str(error)
-    else:
+    if finished.result.outcome == "valid" and not finished.result.interrupted:
         return
     # Among many seeds, some draw faults that test nothing. The system is not to blame, unless no operation succeeded.
     seeds = _choose_seeds(pyfuncitem.config, getattr(pyfuncitem.function, MARK))
     has_other_seeds = len(seeds) > 1
     if finished.result.outcome == "untested" and finished.result.counts.ok and has_other_seeds:
-        pytest.skip(message)
+        pytest.skip(replace(finished, find_folder=None).describe())
+    pytest.fail(finished.describe(), pytrace=False)
+
+
+@pytest.fixture
+def cluster(request: pytest.FixtureRequest) -> Iterator[RunningCluster]:
+    """Real servers and their faults, as the mark `cluster` describes them. The test's recorded calls are judged."""
+    from splitbrain.harness.archive.store import default_store
+    from splitbrain.harness.testing.cluster import DrivenRun, RunningCluster, resolve_for_test
+
+    run = None
+    try:
+        fields = _read_cluster_mark(request)
+        own_names = [name for name in ("system", "workload") if not isinstance(fields.get(name, ""), str)]
+        objects = {name: fields.pop(name) for name in own_names}
+        run = DrivenRun(resolve_for_test(fields, **objects), default_store())
+        run.start()
+    except SplitbrainError as error:
+        message = output.escape_multiline(str(error))
+    except KeyboardInterrupt:
+        if run is not None:
+            run.finish()
+        raise
+    else:
+        request.node.stash[DRIVEN_RUN] = run
+        yield RunningCluster(run)
+        run.finish()
+        return
     pytest.fail(message, pytrace=False)
+
+
+def _read_cluster_mark(request: pytest.FixtureRequest) -> dict[str, Any]:
+    """Return the fields of the plan: those of the mark's file, if it names one, and then its keyword arguments."""
+    from splitbrain.harness.plan.plan import merge_fields, read_fields
+    from splitbrain.harness.testing.plans import allow_if_file
+
+    mark = request.node.get_closest_marker("cluster")
+    if mark is None:
+        raise UsageError('Say which cluster the test needs: @pytest.mark.cluster(system="etcd"), or ("plan.toml").')
+    folder = request.path.parent
+    fields = read_fields(folder / mark.args[0]) if mark.args else {}
+    fields = merge_fields(fields, mark.kwargs)
+    if isinstance(fields.get("system"), str):
+        fields["system"] = allow_if_file(fields["system"], folder)
+    return fields
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
+    """Judge what a test did with its `cluster`. If the test has failed by itself, add the verdict to its report."""
+    __tracebackhide__ = True
+    run = item.stash.get(DRIVEN_RUN, None)
+    try:
+        yield
+    except (Exception, pytest.fail.Exception):
+        if run is not None:
+            item.add_report_section("call", "splitbrain", run.finish().describe())
+        raise
+    if run is None:
+        return
+    finished = run.finish()
+    if not finished.result.counts.operations:
+        advice = "The test recorded nothing: put each call to the servers into `with cluster.record(...)`."
+        pytest.fail(f"{advice}\n{finished.describe()}", pytrace=False)
+    if finished.result.outcome != "valid":
+        pytest.fail(finished.describe(), pytrace=False)
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -203,9 +272,10 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
         return
 
     lines = [f"replay   {_format_replay_command(item)} --splitbrain-seed {finished.plan.seed}"]
-    if not finished.test.environment.is_simulated:
-        lines.append(f"run      {finished.run.path}")
-    elif finished.anomalies() and finished.exact is not None and not item.config.getoption("--splitbrain-no-shrink"):
+    if finished.find_folder is not None:
+        lines.append(f"run      {finished.find_folder()}")
+    can_shrink = finished.test.environment.is_simulated and finished.anomalies() and finished.exact is not None
+    if can_shrink and not item.config.getoption("--splitbrain-no-shrink"):
         lines += _shrink(finished)
     report.sections.append(("splitbrain", output.escape_multiline("\n".join(lines))))
 

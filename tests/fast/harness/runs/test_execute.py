@@ -5,6 +5,7 @@ import os
 import pickle
 import signal
 from contextlib import nullcontext, suppress
+from pathlib import Path
 
 import pytest
 
@@ -77,10 +78,13 @@ def test_a_valid_run_passes():
         ({}, NeverReady(), "infrastructure: (?s:.*)No node leads"),
     ],
 )
-def test_any_other_run_fails_with_its_reason(fields, system, message):
+def test_any_other_run_fails_with_its_reason(fields, system, message, tmp_path, monkeypatch):
+    monkeypatch.setenv("SPLITBRAIN_STORE", str(tmp_path))
     finished = run_plan(SHORT | fields, system=system)
-    with pytest.raises(AssertionError, match=message):
+    with pytest.raises(AssertionError, match=message) as failure:
         finished.assert_valid()
+    if finished.history is not None:
+        assert Path(str(failure.value).rpartition("page: ")[2]).is_file()
     if finished.result.outcome in ("untested", "inconclusive"):
         finished.assert_no_violation()
     else:

@@ -12,13 +12,18 @@ import pytest
 from tests.support import ROOT, documents
 
 
+@pytest.fixture(autouse=True)
+def store_of_its_own(tmp_path, monkeypatch):
+    monkeypatch.setenv("SPLITBRAIN_STORE", str(tmp_path / "store"))
+
+
 def run_pytest(folder, *words):
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--rootdir", str(folder), *words]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=300).stdout
 
 
 def test_the_example_finds_the_bug_shrinks_it_and_finds_nothing_in_the_honest_store():
-    (command,) = documents.commands(Path("docs/how-to/pytest.md"), "pytest")
+    _, command = documents.commands(Path("docs/how-to/pytest.md"), "pytest")
     program = Path(sys.executable).with_name("pytest")  # `python -m pytest` would put the current folder on the path
     environment = {**os.environ, "PYTEST_ADDOPTS": "-p no:cacheprovider"}
     done = subprocess.run(

@@ -1,0 +1,384 @@
+"""Gives a test a running cluster and its faults, records the test's own calls, and judges them.
+
+    with cluster.partition("n1"):
+        with cluster.record("write", "k", 1):
+            database.put("k", 1)
+
+This is an ordinary run with the test as its `Driver`. The test keeps its thread, and the run gets another one. Only
+the run's event loop touches the history and the nemesis, so the test may call from as many threads as it likes.
+
+The system's own client takes no part. It might store keys and values in another way than the test does, and its reads
+would then look like losses.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import threading
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, wait
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from splitbrain.checkers.core.protocol import Checker
+from splitbrain.harness.base.errors import InfrastructureError, PlanError, UsageError
+from splitbrain.harness.faults.catalogue import available_faults
+from splitbrain.harness.faults.schedule.recording import build_exact_plan
+from splitbrain.harness.faults.schedule.validation import check_lists, check_programs
+from splitbrain.harness.faults.targets import validate
+from splitbrain.harness.generator import phases
+from splitbrain.harness.history import Header
+from splitbrain.harness.history.answers import AnswerCheck
+from splitbrain.harness.history.functions import READS, is_read_only
+from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op
+from splitbrain.harness.history.validate import EventCheck
+from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import Fields
+from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.harness.publishing.keep import begin_run, keep
+from splitbrain.harness.runs.driver import Controls
+from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.resolve import Test, require_available, resolve, select
+from splitbrain.workloads.protocol import Workload
+
+T = TypeVar("T")
+USUAL_FAULTS: Final = ("partition", "kill", "pause")
+"""A test may inject these without naming them in its plan. Others may need nodes that are prepared for them."""
+TIME_LIMIT_S: Final = 1800.0
+"""Replaces the plan's, because the test decides when it ends. It only bounds a test that hangs."""
+MISTAKES: Final = (AssertionError, AttributeError, ImportError, NameError, TypeError, UsageError)
+"""Exceptions that come from the test itself and not from a server, so that `record` passes them on."""
+WITH_RESULT: Final = READS | {"txn", "increment", "acquire", "generate"}
+
+
+@dataclass
+class RecordedCall:
+    """One call of the test. The block of `RunningCluster.record` fills it in.
+
+    Attributes:
+        value: The result, such as what a read returned; None if the key is absent.
+        outcome: "ok", "fail" or "info", once the block has ended.
+        error: Why it is not "ok".
+    """
+
+    value: Any = msgspec.UNSET
+    outcome: str = ""
+    error: str = ""
+
+    def fail(self, error: str) -> None:
+        """Say that the call certainly had no effect, as with "mismatch" for a `cas` or "refused"."""
+        self.outcome = "fail"
+        self.error = error
+
+
+class RunningCluster:
+    """The value of the fixture `cluster`.
+
+    Attributes:
+        nodes: "n1", "n2", and so on.
+    """
+
+    def __init__(self, run: DrivenRun) -> None:
+        self._run = run
+        self.nodes = run.test.plan.node_names()
+
+    def address(self, node: str) -> tuple[str, int]:
+        """Return the host and the port at which a node serves clients. Ask again after a restart."""
+        self._require_node(node)
+        return self._run.controls.cluster.for_clients().address(node)
+
+    def leader(self) -> str | None:
+        """Return the node that leads now; None if there is none, or the system does not say."""
+        return self._run.call(self._run.controls.leaders.cluster_status).leader
+
+    def partition(self, target: str) -> AbstractContextManager[tuple[str, ...]]:
+        """Cut these nodes off from the others during the block. Clients still reach them. See `fault`."""
+        return self.fault("partition", target)
+
+    def kill(self, target: str) -> AbstractContextManager[tuple[str, ...]]:
+        """Kill the servers of these nodes, and start them again after the block. See `fault`."""
+        return self.fault("kill", target)
+
+    def pause(self, target: str) -> AbstractContextManager[tuple[str, ...]]:
+        """Freeze the servers of these nodes during the block. See `fault`."""
+        return self.fault("pause", target)
+
+    @contextmanager
+    def fault(self, kind: str, target: str, **fields: Any) -> Iterator[tuple[str, ...]]:
+        """Inject a fault, yield the nodes that it hit, and lift it after the block.
+
+        Args:
+            kind: Any but those of `USUAL_FAULTS` must be in the plan's `nemesis`.
+            target: As for `--target`: "n1", "n1,n2", "leader", "all".
+            fields: More fields of a listed fault, such as `partition` for its shape or `offset_ms`.
+
+        Raises:
+            PlanError: The kind or the target does not fit the plan.
+            InfrastructureError: The fault could not be injected or lifted, as when no node leads.
+        """
+        __tracebackhide__ = True
+        index, nodes = self._run.inject(PlannedFault(kind=kind, target=target, **fields))
+        try:
+            yield nodes
+        finally:
+            self._run.lift(index)
+
+    @contextmanager
+    def record(self, f: str, key: Any = None, value: Any = None, *, node: str | None = None) -> Iterator[RecordedCall]:
+        """Record the block as one operation of the history.
+
+        The outcome is `ok` if the block ends normally. An exception makes it `info`, or `fail` for a read, and the test
+        goes on. Only `MISTAKES` are raised again.
+
+        Args:
+            f, key, value: The operation, as in a history: ("write", "k", 1), ("cas", "k", [1, 2]) or ("read", "k").
+            node: The node that the block asks, for the report.
+
+        Raises:
+            UsageError: The workload has no such operation, or the block of a read did not set `value`.
+        """
+        __tracebackhide__ = True
+        if node is not None:
+            self._require_node(node)
+        invocation = self._run.begin_call(Op(f=f, key=key, value=value, node=node))
+        call = RecordedCall()
+        try:
+            yield call
+            if not call.outcome and call.value is msgspec.UNSET and f in WITH_RESULT:
+                raise UsageError(f"Set the result of the {f}: `with cluster.record(...) as call: call.value = ...`.")
+            call.outcome = call.outcome or "ok"
+        except BaseException as error:
+            if not call.outcome:
+                call.outcome = "fail" if is_read_only(invocation) else "info"
+                call.error = f"{type(error).__name__}: {error}"
+            if isinstance(error, MISTAKES) or not isinstance(error, Exception):
+                raise
+        finally:
+            self._run.end_call(invocation, call)
+
+    def recover(self) -> None:
+        """Wait until the cluster has recovered and was quiet. The calls after this are the run's final reads."""
+        self._run.recover()
+
+    def _require_node(self, node: str) -> None:
+        if node not in self.nodes:
+            raise UsageError(f"There is no node {node!r}; the cluster has {', '.join(self.nodes)}.")
+
+
+class DrivenRun:
+    """A run in a thread of its own. It is its own `Driver`; its other methods are for the test's threads.
+
+    Attributes:
+        controls: Set once `start` has returned.
+    """
+
+    controls: Controls
+
+    def __init__(self, test: Test, store: Path) -> None:
+        self.test = test
+        self._store = store
+        self._header = test.workload.header(test.plan)
+        self._answers = AnswerCheck(self._header)
+        self._faults: list[PlannedFault] = []
+        self._processes = itertools.count()
+        self._idle_process_of: dict[int, int] = {}  # by thread
+
+        # The run tells the test.
+        self._loop: Future[asyncio.AbstractEventLoop] = Future()
+        self._recovered: Future[None] = Future()
+        self._finished: Future[FinishedRun] = Future()
+        # The test tells the run.
+        self._main_phase_ended: Future[None] = Future()
+        self._test_ended: Future[None] = Future()
+
+    # ── for the test ─────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def start(self) -> None:
+        """Start the cluster, and wait until it serves. If that fails, the error names the run's page."""
+        threading.Thread(target=self._execute, name="splitbrain run").start()
+        self._wait_for(self._loop)
+
+    def finish(self) -> FinishedRun:
+        """End the run, and return it once it is judged and kept. Further calls return the same."""
+        _resolve_once(self._main_phase_ended)
+        _resolve_once(self._test_ended)
+        return self._finished.result()
+
+    def recover(self) -> None:
+        """End the main phase, and wait until the final reads begin."""
+        _resolve_once(self._main_phase_ended)
+        self._wait_for(self._recovered)
+
+    def call(self, function: Callable[[], Awaitable[T]]) -> T:
+        """Run a function on the run's event loop, and wait for its result."""
+
+        async def run() -> T:
+            return await function()
+
+        if self._finished.done() or self._test_ended.done():
+            raise UsageError("The cluster is gone: its run has ended.")
+        return self._wait_for(asyncio.run_coroutine_threadsafe(run(), self._loop.result()))
+
+    def begin_call(self, op: Op) -> Op:
+        """Record an invocation. The calls of one thread belong to one process, until one of them is indeterminate."""
+        if problem := EventCheck(self._header, str).describe_problem("invoke", op.f, op.value):
+            raise UsageError(f"The workload {self.test.plan.workload} cannot have this call: {problem}")
+        process = self._idle_process_of.pop(threading.get_ident(), None)
+        if process is None:
+            process = next(self._processes)
+        return self._record(replace(op, process=process))
+
+    def end_call(self, invocation: Op, call: RecordedCall) -> None:
+        """Record the completion of a call."""
+        if call.outcome == "ok":
+            completion = invocation.ok(call.value)
+        elif call.outcome == "fail":
+            completion = invocation.fail(call.error, call.value)
+        else:
+            completion = invocation.info(call.error)
+        recorded = self._record(self._answers.sanitize(invocation, completion))
+        if recorded.type != "info":
+            self._idle_process_of[threading.get_ident()] = int(invocation.process)
+
+    def inject(self, fault: PlannedFault) -> tuple[int, tuple[str, ...]]:
+        """Inject a fault. Returns its index for `lift`, and the nodes that it hit."""
+        plan = self.test.plan
+        if self._main_phase_ended.done():
+            raise UsageError("No fault can follow `cluster.recover()`.")
+        if fault.kind not in plan.nemesis:
+            raise PlanError(
+                f"This cluster is not prepared for the fault {fault.kind}: add nemesis=[{fault.kind!r}] to its plan."
+            )
+        validate(fault.target, plan.node_names())
+        check_programs(replace(plan, faults=(fault,)), self.test.system)
+        check_lists(replace(plan, faults=(fault,)), self.test.system, observed=False)
+
+        async def start() -> tuple[int, tuple[str, ...]]:
+            planned = replace(fault, at_s=self._elapsed_s(), draw=plan.seed + len(self._faults))
+            self._faults.append(planned)
+            index = self.controls.nemesis.add(planned)
+            return index, tuple((await self._ask_nemesis("start", index))["nodes"])
+
+        return self.call(start)
+
+    def lift(self, index: int) -> None:
+        """Lift a fault, unless the end of the main phase has done that."""
+
+        async def stop() -> None:
+            fault = self._faults[index]
+            self._faults[index] = replace(fault, duration_s=self._elapsed_s() - fault.at_s)
+            await self._ask_nemesis("stop", index)
+
+        if not self._main_phase_ended.done():
+            self.call(stop)
+
+    def _record(self, op: Op) -> Op:
+        async def record() -> Op:
+            return self.controls.recorder.record(op)
+
+        return self.call(record)
+
+    def _wait_for(self, future: Future[T]) -> T:
+        """Return the result of something that the run does. Raises if the run ends instead."""
+        futures: list[Future[Any]] = [future, self._finished]
+        wait(futures, return_when=FIRST_COMPLETED)
+        if future.done() and not future.cancelled():
+            return future.result()
+        raise InfrastructureError(self._finished.result().describe())
+
+    # ── in the run's thread ──────────────────────────────────────────────────────────────────────────────────────────
+
+    def _execute(self) -> None:
+        try:
+            finished = execute(self.test, begin_run(self.test, self._store), driver=self)
+            keep(finished, self._store)
+        except BaseException as error:  # the test's thread raises it
+            self._finished.set_exception(error)
+        else:
+            self._finished.set_result(finished.kept_in(finished.run.path))
+
+    async def run_main_phase(self, controls: Controls) -> None:
+        self.controls = controls
+        self._nemesis_lock = asyncio.Lock()
+        self._loop.set_result(asyncio.get_running_loop())
+        await asyncio.shield(asyncio.wrap_future(self._main_phase_ended))
+        async with self._nemesis_lock:  # after Ctrl-C, a fault may still be under way
+            pass
+
+    async def run_final_reads(self) -> None:
+        self._recovered.set_result(None)
+        await asyncio.shield(asyncio.wrap_future(self._test_ended))
+
+    def describe(self, plan: Plan) -> Plan:
+        events = self.controls.recorder.events
+        final_index = next((op.index for op in events if op.f == FINAL_READS), len(events))
+        main_phase_s = max((op.time or 0 for op in events[:final_index]), default=0) / 1e9
+        return replace(build_exact_plan(plan, self._faults, events, final_index), time_limit_s=main_phase_s + 1)
+
+    async def _ask_nemesis(self, verb: str, index: int) -> Any:
+        """Start or stop a fault, and return the value of the completion."""
+        f = f"{verb}-{self._faults[index].kind}"
+        async with self._nemesis_lock:
+            await self.controls.interpreter.run(phases(Op(process=NEMESIS, f=f, value={"planned": index})))
+            completion = next(op for op in reversed(self.controls.recorder.events) if op.f == f)
+        if completion.type != "ok":
+            raise InfrastructureError(f"Cannot {verb} the fault {self._faults[index].kind}: {completion.error}.")
+        return completion.value
+
+    def _elapsed_s(self) -> float:
+        return self.controls.recorder.elapsed_ns() / 1e9
+
+
+def _resolve_once(future: Future[None]) -> None:
+    if not future.done():
+        future.set_result(None)
+
+
+class _OwnCalls(Workload):
+    """The model and the checkers of a workload, without its operations."""
+
+    operations = frozenset()
+
+    def __init__(self, workload: Workload) -> None:
+        self._workload = workload
+        self.name = workload.name
+        self.summary = workload.summary
+        self.options = workload.options
+
+    def header(self, plan: Plan) -> Header:
+        return self._workload.header(plan)
+
+    def checkers(self, plan: Plan) -> Sequence[Checker]:
+        return self._workload.checkers(plan)
+
+
+def resolve_for_test(fields: Fields, system: System | None = None, workload: Workload | None = None) -> Test:
+    """Resolve the plan of a cluster that a test drives. Its `nemesis` has the kinds of faults that the test may inject.
+
+    Raises:
+        PlanError, InfrastructureError: `splitbrain run` would refuse the plan on this machine, or it is simulated.
+    """
+    for name in ("faults", "operations", "episodes", "stop_on_violation"):
+        if fields.get(name):
+            raise PlanError(f"The test makes its own operations and faults: leave {name} out of its plan.")
+    selection = select(fields, system=system, workload=workload)
+    if selection.environment.is_simulated:
+        raise PlanError('A test cannot call simulated servers: add on="local" or on="docker", or use @simulate.')
+    own_calls = _OwnCalls(selection.workload)
+    fields = {**fields, "time_limit_s": TIME_LIMIT_S}
+
+    plain = resolve({**fields, "nemesis": ()}, system=system, workload=own_calls)
+    available = available_faults(plain.build_environment(), plain.plan.options)
+    usual = [kind for kind in USUAL_FAULTS if kind in available and (kind != "partition" or plain.plan.nodes > 1)]
+    kinds = tuple(dict.fromkeys([*usual, *fields.get("nemesis", ())]))
+    test = resolve({**fields, "nemesis": kinds}, system=system, workload=own_calls)
+    require_available(test)
+    return test
