@@ -97,6 +97,8 @@ class Bank:
         why_inconclusive = ""
         if total is None:
             why_inconclusive = "no read shows balances"
+        elif history.header.workload and all(read.result == history.header.initial for read in reads):
+            why_inconclusive = "no read shows that money has moved"
         else:
             summary = f"All of {len(reads):,} reads show a total of {total:,}."
         counts = {"reads": len(reads)}

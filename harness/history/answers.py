@@ -76,6 +76,8 @@ class AnswerCheck:
             return f"the answer to {f} must have the steps of its request, {_contrast(asked, op.value)}"
         if f == "txn" and any(step[0] == "r" and len(step) < 3 for step in op.value):
             return f"every read of a txn that succeeded needs its result, even if that is null: {quote_value(op.value)}"
+        if self._model == "bank" and f == "read" and isinstance(asked, list) and set(op.value) != set(asked):
+            return f"the answer to a read must have the accounts of its request, {_contrast(asked, list(op.value))}"
         if f in REPEATING and op.value != asked:
             return f"the answer to {f} must repeat its request, {_contrast(asked, op.value)}"
         if f in BY_KEY and self._model == "kafka" and not set(op.value) <= set(asked):

@@ -23,6 +23,9 @@ READ_ONLY: Final = CONSUMER_FUNCTIONS | {"read", "read-at", "get", "contains", "
 READING_STEPS: Final = ("r", "rr", "rp", "read", "poll", "rebalance")
 """The steps of a transaction that change nothing."""
 
+OPENING_BALANCE: Final = 100
+"""What an account of the workload `bank` holds until it is first written."""
+
 
 def list_steps(value: Any) -> list[Sequence[Any]]:
     """List the well-formed steps in the value of a transaction, such as ["r", key, None]."""

@@ -39,6 +39,7 @@ _EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
 _GUARANTEES_IN_WORDS: Final = {
     "at-least-once": "at-least-once delivery",
     "exactly-once": "exactly-once delivery",
+    "bank": "the bank's invariant",
     "eventual": "eventual consistency",
     "read-your-writes": "read-your-writes",
     "sequential": "sequential consistency",

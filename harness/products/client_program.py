@@ -42,7 +42,7 @@ NOT_QUOTED: Final = re.compile(r"[\s^~]*|\s+at .*")
 """Blank lines, underlines, and the stack frames of JavaScript and Java, which would crowd out the error message."""
 WITH_RESULT: Final = frozenset({"txn", "increment", "acquire", "contains", "read-at"})
 """Operations whose argument must not be mistaken for their result."""
-WITHOUT_RESULT: Final = frozenset({"write", "append", "enqueue", "release"})
+WITHOUT_RESULT: Final = frozenset({"write", "append", "enqueue", "release", "transfer"})
 """Operations whose completion keeps the argument, whatever the program answers."""
 LOG: Final = logging.getLogger("client program")
 

@@ -154,7 +154,9 @@ class KeyValueClient:
 
     # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _read(self, op: Op, store: Store) -> Op:
+    async def _read(self, op: Op, store: Any) -> Op:
+        if op.f == "read" and isinstance(op.value, list):  # the accounts of a bank
+            return op.ok(value=await self._call(store.read_balances, str(op.key), op.value))
         text, version = await self._call(store.get, str(op.key))
         return op.ok(value=parse_or_describe(text), version=self._version(version))
 
@@ -201,6 +203,11 @@ class KeyValueClient:
             return op.ok(value=await self._call(store.increment, str(op.key), op.value))
         number, _ = await self._change(store, op.key, lambda number: (number or 0) + op.value)
         return op.ok(value=number)
+
+    async def _transfer(self, op: Op, store: Any) -> Op:
+        self._is_writing = True
+        has_moved = await self._call(store.transfer, str(op.key), op.value["from"], op.value["to"], op.value["amount"])
+        return op.ok() if has_moved else op.fail("insufficient")
 
     async def _txn(self, op: Op, store: Any) -> Op:
         """Read every key, work on the copies, and commit if none of them has changed meanwhile."""

@@ -1,4 +1,4 @@
-"""SQL databases: a product opens connections, and gets the workloads register, append, set, session, txn and ranges.
+"""SQL databases: a product opens connections, and gets the workloads of keys, of transactions and of a bank.
 
     def open(self, node, options, deadline_s, writable):
         return psycopg.connect(...)       # a DB-API connection in autocommit mode
@@ -16,9 +16,10 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from splitbrain.harness.history.functions import OPENING_BALANCE
 from splitbrain.harness.history.scans import COMPARISONS, SCANS, WRITES
 from splitbrain.harness.interfaces.product_protocol import Members, Node
 from splitbrain.harness.interfaces.protocols import Option
@@ -75,7 +76,7 @@ class Sql(KeyValue):
         append: Appends an element to a JSON list, or creates the row. Parameters: key, list with the element, element.
     """
 
-    operations = KeyValue.operations | {"txn", "delete", LARGE_VALUE}
+    operations = KeyValue.operations | {"txn", "transfer", "delete", LARGE_VALUE}
     options: tuple[Option, ...] = SQL_OPTIONS
     varies: Mapping[str, Sequence[Setting]] = SQL_VARIES
     has_versions = False
@@ -174,7 +175,39 @@ class SqlStore:
 
     def transact(self, steps: Sequence[Any]) -> list[Any]:
         """Run the steps as one transaction at the chosen isolation level. A read-only one follows `--read`."""
-        on_replica = self._reads_replica and not any(f in WRITES for f, _, _ in steps)
+        results = []
+        with self._transaction(is_read_only=not any(f in WRITES for f, _, _ in steps)) as connection:
+            for f, key, argument in steps:
+                results.append([f, key, self._run_step(connection, f, key, argument)])
+                self._pauses.wait()
+        return results
+
+    def read_balances(self, bank: str, accounts: Sequence[str]) -> dict[str, Any]:
+        """Read the accounts one by one in a transaction, so that only its isolation makes them agree."""
+        with self._transaction(is_read_only=True) as connection:
+            return {account: self._read_balance(connection, bank, account) for account in accounts}
+
+    def transfer(self, bank: str, source: str, destination: str, amount: int) -> bool:
+        """Read both balances and write them back, as an application would. Returns False if the source lacks funds."""
+        with self._transaction(is_read_only=False) as connection:
+            balances = {
+                source: self._read_balance(connection, bank, source) - amount,
+                destination: self._read_balance(connection, bank, destination) + amount,
+            }
+            if balances[source] < 0:
+                return False
+            for account in sorted(balances):  # in one order, so that two transfers do not deadlock
+                self._run_step(connection, "w", f"{bank}:{account}", balances[account])
+        return True
+
+    def _read_balance(self, connection: Any, bank: str, account: str) -> Any:
+        balance = self._run_step(connection, "r", f"{bank}:{account}", None)
+        return OPENING_BALANCE if balance is None else balance
+
+    @contextlib.contextmanager
+    def _transaction(self, *, is_read_only: bool) -> Iterator[Any]:
+        """Yield a connection inside a transaction, and commit it after the block."""
+        on_replica = self._reads_replica and is_read_only
         connection = self._connect(writable=not on_replica)
         if on_replica:
             level = "REPEATABLE READ"
@@ -183,15 +216,11 @@ class SqlStore:
         try:
             for statement in self._product.begin:
                 connection.execute(statement.format(level=level))  # one of LEVELS
-            results = []
-            for f, key, argument in steps:
-                results.append([f, key, self._run_step(connection, f, key, argument)])
-                self._pauses.wait()
+            yield connection
         except Exception as error:  # without a commit nothing happened, whatever state the server is in
             self._abort(connection, error)
             raise Refused(describe(error)) from error
         self._commit(connection)
-        return results
 
     def close(self) -> None:
         """Close both connections."""

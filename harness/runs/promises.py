@@ -172,6 +172,8 @@ def choose_workload(fields: Mapping[str, object]) -> str | None:
         return "txn"
     if AT_LEAST_ONCE in names or EXACTLY_ONCE in names:
         return "queue"
+    if "bank" in names:
+        return "bank"
     if "linearizability" in names:
         return None
     if any(name in OF_OBJECTS and name != "durability" for name in names):

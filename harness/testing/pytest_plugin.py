@@ -241,7 +241,6 @@ def _read_cluster_mark(request: pytest.FixtureRequest) -> dict[str, Any]:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     """Judge what a test did with its `cluster`. If the test has failed by itself, add the verdict to its report."""
-    __tracebackhide__ = True
     run = item.stash.get(DRIVEN_RUN, None)
     try:
         yield

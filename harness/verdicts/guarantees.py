@@ -30,6 +30,8 @@ EVENTUAL: Final = "eventual"
 AT_LEAST_ONCE: Final = "at-least-once"
 """The guarantee that a queue delivers every acknowledged element, perhaps several times and in any order."""
 EXACTLY_ONCE: Final = "exactly-once"
+OF_SNAPSHOTS: Final = frozenset({"bank", "long-fork"})
+"""The guarantees that follow from snapshot isolation."""
 CONVERGENCE: Final = "convergence"
 """The guarantee that replicas which have caught up hold the same data."""
 
@@ -160,7 +162,7 @@ def select_weakest(levels: Iterable[Level]) -> list[Level]:
 
 def name_isolation_level(broken: Sequence[str]) -> str:
     """Name the isolation level among the guarantees that an anomaly of transactions breaks; else TRANSACTIONS."""
-    if "long-fork" in broken:
+    if not OF_SNAPSHOTS.isdisjoint(broken):
         return "snapshot-isolation"
     if broken[0] == "causal":
         return "strong-session-causal"  # a synonym that cannot be taken for the guarantee of single objects
@@ -237,7 +239,7 @@ def find_covering(names: Sequence[str], promised: Collection[str]) -> str | None
     'linearizability'
     """
     candidates = list(names)
-    if TRANSACTIONS in names or "long-fork" in names:
+    if TRANSACTIONS in names or not OF_SNAPSHOTS.isdisjoint(names):
         # Transactions that are linearizable as a whole are strictly serializable.
         candidates = [TRANSACTIONS, "linearizability"]
     elif "integrity" in names or "write-order" in names:

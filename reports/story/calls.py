@@ -210,6 +210,9 @@ def _build_predicate(call: ClientCall, keys: Collection[Any]) -> _Predicate:
         return _describe_read(call, key)
     if call.f == "cas" and _has_length(call.argument, 2):
         return _describe_cas(call, key)
+    if call.f == "transfer" and isinstance(call.argument, dict) and call.argument.keys() == {"from", "to", "amount"}:
+        amount, source, destination = (format_call_value(call.argument[name]) for name in ("amount", "from", "to"))
+        return _Predicate(f"transfers {amount} from {source} to {destination}", _describe_answer(call))
     if call.f == "acquire" and not call.is_indeterminate:
         return _describe_acquire(call, key)
     if call.f in _CHANGE_PHRASES and call.argument is not None:

@@ -35,6 +35,7 @@ WORKLOADS: Final = {
     "queue": 0.5,
     "lock": 0.5,
     "ranges": 0.5,
+    "bank": 0.5,
     "set-remove": 0.4,
     "long-fork": 0.3,
     "ids": 0.2,

@@ -197,3 +197,10 @@ def test_a_refused_commit_leaves_no_transaction_open(product: Sqlite, code: str)
         store.transact([["append", "t", 1]])
     assert store.get("t") == (None, 0)
     store.close()
+
+
+def test_a_transfer_moves_money_unless_it_would_overdraw(product: Sqlite) -> None:
+    transfer = Op(f="transfer", key="bank", value={"from": "a2", "to": "a1", "amount": 60})
+    first, second, read = invoke_all(product, transfer, transfer, Op(f="read", key="bank", value=["a1", "a2", "a3"]))
+    assert (first.type, second.type, second.error) == ("ok", "fail", "insufficient")
+    assert read.value == {"a1": 160, "a2": 40, "a3": 100}
