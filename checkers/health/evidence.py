@@ -176,8 +176,8 @@ class RecordedRun:
 
     @property
     def is_leaderless(self) -> bool:
-        """Whether no node stood out, so that faults took turns."""
-        return bool(self.sightings) and self.sightings[-1].value.get("node") is None
+        """Whether the system said that no node stands out."""
+        return bool(self.sightings) and self.sightings[-1].value.get("all_lead") is True
 
     @cached_property
     def changes_of_leader(self) -> int | None:
@@ -343,6 +343,9 @@ def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[Gap]:
     mild_s = mild_ns / 1e9
     if mild_s >= PATIENCE_S and not any(_has_served_during(fault, run) for fault in mild_faults):
         detail = f"No operation succeeded in {mild_s:.1f} s of faults that left a majority of the nodes alone."
+        if run.shard_count or run.is_leaderless:  # it may need a node of every shard, or every node
+            yield Gap(detail, is_tolerated=True)
+            return
         yield Gap(detail, "If the system needs long to replace a leader, raise --duration.")
 
 
@@ -568,7 +571,7 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
         return
     if run.changes_of_leader or _count_inferred_changes(run):
         return
-    if run.is_leaderless and run.plan.options.get("leader_command"):
+    if run.is_leaderless:
         return
     if run.changes_of_leader is None and run.faults and run.plan.system == "own":
         yield Gap("No change of leader was seen: the leader is unknown (--leader-command).", is_tolerated=True)

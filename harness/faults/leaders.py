@@ -186,7 +186,8 @@ class Leaders:
 
     def _note_status(self, status: ClusterStatus) -> None:
         if self._shards.all_lead:
-            self._note(None, "turns")
+            if self.known_by != "turns":
+                self._record({"node": None, "known_by": "turns", "all_lead": True})
             return
         if not status.shards:
             self._note(status.leader, "status")

@@ -40,7 +40,8 @@ LEADER_SEEN: Final = "leader"
 """The `f` of the event that names a new leader: `{"node": "n2", "known_by": "traffic"}` (`faults/leaders.py`).
 
 If several nodes lead, "leaders" has them all, each with the number of its shard: `{"n2": 1, "n3": 2}`. If "node" is
-null, no node stands out, and leaders that were inferred before were a mistake.
+null, no node stands out, and leaders that were inferred before were a mistake. "all_lead" is then true if the
+system itself says so.
 """
 NOT_WELL: Final = "not-well"
 """The `f` of the event that says the system did not recover before the final reads. Its value is the reason."""

@@ -25,6 +25,7 @@ from urllib.parse import parse_qsl, unquote
 from splitbrain.harness.base import passwords, registry
 from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.errors import PlanError, SetupError, suggest_name
+from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.harness.interfaces.protocols import Cluster
@@ -157,13 +158,16 @@ class UrlClients(System):
 
     Attributes:
         known_parameters: What the URL may have after its question mark; None if the driver decides.
+        tells_roles: Whether `status` works with the URL's login, so that the nodes can say whether they lead.
         url: The user's URL.
         data_name: The name of the run's table, topic or range of keys.
         servers: The cluster, once it is ready. Clients may get another one, whose addresses are those of proxies.
     """
 
     keeps_runs_apart = True
+    has_shards = True  # a user's servers may
     known_parameters: Collection[str] | None = ()
+    tells_roles = False
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
         """Take the URL, and the options that the plan has set.
@@ -175,6 +179,7 @@ class UrlClients(System):
         self.url = url
         self.data_name = ""
         self.servers: Cluster | None = None
+        self._has_told_a_role = False
         known = self.known_parameters
         for name in url.parameters:
             if known is not None and name not in known:
@@ -220,6 +225,15 @@ class UrlClients(System):
         if servers is None:
             return False
         return any(address != servers.address(node) for node, address in self._fill_in_url(servers).items())
+
+    async def ask_for_leaders(self, cluster: Cluster) -> ClusterStatus:
+        """Ask each node whether it leads. The leader is unknown if none has ever said, as behind a proxy."""
+        unknown = ClusterStatus(None, is_known=False)
+        if self.servers is None or self.are_nodes_assumed():
+            return unknown
+        status = System.find_leaders(self, await self.statuses(self.members_of(cluster)))
+        self._has_told_a_role |= bool(status.answers)
+        return status if self._has_told_a_role else unknown
 
     async def begin_run(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
         """Create the run's data, as soon as the cluster allows it. `deadline_s` is a time on the event loop's clock.
@@ -319,6 +333,10 @@ def with_url_clients(system: System, clients: UrlClients, plan: Plan) -> System:
     async def close_clients() -> None:
         await clients.end_run(removes=outlives_run)
 
+    async def cluster_status(cluster: Cluster) -> ClusterStatus:
+        status = await system.cluster_status(cluster)
+        return status if status.is_known else await clients.ask_for_leaders(cluster)
+
     # The system may be of any class, so the copy gets instance attributes, which hide the class attributes.
     changed = copy.copy(system)
     vars(changed).update({name: getattr(clients, name) for name in COPIED})
@@ -330,4 +348,6 @@ def with_url_clients(system: System, clients: UrlClients, plan: Plan) -> System:
         can_digest_replicas=lambda: False,
         can_make_leaders=lambda: False,
     )
+    if clients.tells_roles and not plan.has_roles:  # a service that clients call knows nothing of the others' roles
+        vars(changed).update(cluster_status=cluster_status, has_shards=True)
     return changed

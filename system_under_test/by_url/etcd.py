@@ -15,8 +15,9 @@ from typing import Any
 from urllib3 import HTTPConnectionPool
 
 from splitbrain.harness import products as sb
+from splitbrain.harness.interfaces.system import STATUS_S
 from splitbrain.harness.products.client_urls import CALL_S, UrlClients
-from splitbrain.system_under_test.etcd import READ, EtcdStore, ask, encode_range
+from splitbrain.system_under_test.etcd import READ, EtcdStore, ask, encode_range, read_status
 from splitbrain.system_under_test.etcd_watch import WatchableEtcd
 
 KEY_FIELDS = ("key", "range_end")
@@ -68,6 +69,7 @@ class EtcdByUrl(UrlClients, WatchableEtcd):
     known_parameters = ("cacert", "cert", "key")
     options = (READ,)
     operations = WatchableEtcd.operations - {"compact"}
+    tells_roles = True
 
     def build_login(self) -> Mapping[str, Any]:
         parameters = self.url.parameters
@@ -83,6 +85,10 @@ class EtcdByUrl(UrlClients, WatchableEtcd):
         for node in cluster.nodes:
             with closing(self.connect(node, options, CALL_S)) as store:
                 store.delete("ready")
+
+    def status(self, node: sb.Node) -> sb.Status:
+        with sb.open_http(node, timeout_s=STATUS_S, tls=node.members.login.get("tls")) as http:
+            return read_status(http)
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> PrefixedStore:
         return PrefixedStore(self, node, serializable=options["read"] == "serializable", deadline_s=deadline_s)

@@ -16,6 +16,7 @@ from pymongo.errors import CollectionInvalid
 from pymongo.write_concern import WriteConcern
 
 from splitbrain.harness import products as sb
+from splitbrain.harness.interfaces.system import STATUS_S
 from splitbrain.harness.products.client_urls import CALL_S, UrlClients
 from splitbrain.harness.products.sql import READ_OPTION
 from splitbrain.system_under_test.mongodb import CAUSAL_SESSIONS, CLIENT, READ_CONCERN, WRITE_CONCERN, Mongodb
@@ -30,6 +31,7 @@ class MongodbByUrl(UrlClients, Mongodb):
 
     known_parameters = None
     options = (WRITE_CONCERN, READ_CONCERN, CAUSAL_SESSIONS, replace(READ_OPTION, default="primary"))
+    tells_roles = True
     _is_standalone = False
 
     def build_login(self) -> Mapping[str, Any]:
@@ -54,6 +56,11 @@ class MongodbByUrl(UrlClients, Mongodb):
             hello = pool.admin.command("hello")
             self._is_standalone = "setName" not in hello and hello.get("msg") != "isdbgrid"
             pool[self.url.path or DATABASE].create_collection(cluster.name, write_concern=WriteConcern(w="majority"))
+
+    def status(self, node: sb.Node) -> sb.Status:
+        with pymongo.timeout(STATUS_S):
+            hello = self._drivers.get(node, CLIENT).admin.command("hello")
+        return sb.Status(leads=hello["isWritablePrimary"])
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> MongodbStore:
         if self._is_standalone:  # it refuses the stronger read concerns, and has no need of them

@@ -17,6 +17,7 @@ class MysqlByUrl(SqlByUrl, MysqlClients):
 
     ports = {"client": 3306}
     known_parameters = ("ssl-mode", "ssl-ca", "ssl-cert", "ssl-key")
+    is_primary = "SELECT NOT @@global.read_only"
     levels = {
         "serializable": "serializable",
         "repeatable-read": "read-committed",  # a transaction may overwrite what another has committed since it read

@@ -14,6 +14,7 @@ class PostgresByUrl(SqlByUrl, PostgresClients):
 
     ports = {"client": 5432}
     known_parameters = None
+    is_primary = "SELECT NOT pg_is_in_recovery()"
     levels = {
         "serializable": "serializable",
         "repeatable-read": "snapshot-isolation",

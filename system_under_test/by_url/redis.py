@@ -16,6 +16,7 @@ import redis
 from splitbrain.harness import products as sb
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.interfaces.product_protocol import Address
+from splitbrain.harness.interfaces.system import STATUS_S
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.client_urls import CALL_S, ClientUrl, UrlClients
 from splitbrain.system_under_test.redis import Redis, RedisStore, dial, find_error_code
@@ -131,6 +132,7 @@ class RedisByUrl(UrlClients, sb.KeyValue):
     operations = Redis.operations
     has_versions = False
     only_leader_answers = True
+    tells_roles = True
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
         super().__init__(url, options)
@@ -159,6 +161,16 @@ class RedisByUrl(UrlClients, sb.KeyValue):
                 self.announced[address] = node.name
         with closing(self.connect(cluster.nodes[0], {WAIT_REPLICAS.name: 0}, CALL_S)) as store:
             store.put("ready", "true")
+
+    def status(self, node: sb.Node) -> sb.Status:
+        with dial(node, "client", STATUS_S) as server:
+            role, *details = server.role()
+        if role != "slave":
+            return sb.Status(leads=role == "master")
+        host, port, *_ = details
+        primary = node.members.find(host, int(port))
+        name = self.announced.get(f"{host}:{port}", "") if primary is None else primary.name
+        return sb.Status(leads=False, follows=name)
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> PrefixedStore:
         store = ShardedStore if self.announced else PrefixedStore

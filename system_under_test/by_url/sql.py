@@ -10,6 +10,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from splitbrain.harness import products as sb
+from splitbrain.harness.interfaces.system import STATUS_S
 from splitbrain.harness.products.client_urls import CALL_S, UrlClients
 from splitbrain.harness.products.sql import ISOLATION_OPTION, READ_OPTION
 
@@ -36,10 +37,18 @@ class SqlByUrl(UrlClients, sb.Sql):
 
     Attributes:
         levels: The level by which each value of `--isolation` is judged.
+        is_primary: A query that says whether the server takes writes.
     """
 
     options = (replace(READ_OPTION, default="primary"), replace(ISOLATION_OPTION, default="serializable"))
+    tells_roles = True
     levels: Mapping[str, str]
+    is_primary: str
+
+    def status(self, node: sb.Node) -> sb.Status:
+        with closing(self.open(node, {}, STATUS_S, writable=False)) as connection:
+            [leads] = connection.execute(self.is_primary).fetchone()
+        return sb.Status(leads=bool(leads))
 
     def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> Any:
         return OwnTable(super().open(node, options, deadline_s, writable), node.members.name)

@@ -17,6 +17,7 @@ class ZooKeeperByUrl(UrlClients, ZooKeeper):
     """An ensemble of ZooKeeper."""
 
     options = (replace(READ, default="quorum"),)
+    tells_roles = True
 
     def build_login(self) -> Mapping[str, Any]:
         if not self.url.user:
