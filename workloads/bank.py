@@ -28,6 +28,7 @@ from splitbrain.workloads.read_back import ask_every_node
 KEY: Final = "bank"
 AMOUNT_MAX: Final = 20
 READ_SHARE: Final = 0.5
+ACCOUNTS: Final = Option("accounts", 8, "how many accounts the bank has", least=2, most=100)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +60,7 @@ class BankWorkload(Workload):
     name: str = "bank"
     summary: str = "transfers between accounts and reads of all balances; judged for a wrong total and for overdrafts"
     operations: frozenset[str] = frozenset({"transfer", "read"})
-    options: tuple[Option, ...] = (Option("accounts", 8, "how many accounts the bank has", least=2, most=100),)
+    options: tuple[Option, ...] = (ACCOUNTS,)
     varies = {"accounts": (8, 2)}
 
     def header(self, plan: Plan) -> Header:
@@ -77,7 +78,8 @@ class BankWorkload(Workload):
 
 
 def _list_accounts(plan: Plan) -> tuple[str, ...]:
-    return tuple(f"a{number}" for number in range(1, int(plan.options["accounts"]) + 1))
+    count = int(plan.options.get(ACCOUNTS.name, ACCOUNTS.default))
+    return tuple(f"a{number}" for number in range(1, count + 1))
 
 
 WORKLOAD = BankWorkload()

@@ -351,7 +351,7 @@ def test_drains_count_for_delivery_and_are_refused_for_order(tmp_path, capsys):
     text = format_sequential([(0, "enqueue", 1, 1), (0, "enqueue", 2, 2), (0, "drain", None, [2, 1])])
     file = save(tmp_path, text)
     assert main(["check", file]) == 0
-    assert "All of 2 acknowledged elements" in capsys.readouterr().out
+    assert "2 of 2 acknowledged elements" in capsys.readouterr().out
     assert main(["check", file, "--model", "queue"]) == 254
     assert "--model total-queue" in capsys.readouterr().err
 

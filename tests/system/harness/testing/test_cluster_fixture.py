@@ -45,7 +45,7 @@ def test_the_example_finds_the_bug_and_passes_without_it(tmp_path):
     done = run_pytest(ROOT, tmp_path, *command.words[1:])
     assert done.returncode == command.exit_code, done.stdout
     assert "1 failed, 1 passed" in done.stdout
-    assert "FAILED examples/pytest/test_failover.py::test_the_store_survives_a_partition" in done.stdout
+    assert "FAILED examples/own-calls/test_failover.py::test_the_store_survives_a_partition" in done.stdout
     assert "violation: " in done.stdout
     page = Path(re.search(r"page: (\S+)", done.stdout)[1])
     assert page.is_file()

@@ -1,4 +1,4 @@
-"""Tests on three real servers, whose calls the test makes itself: pytest examples/pytest
+"""Tests on three real servers, whose calls the test makes itself: pytest examples/own-calls
 
 The store is that of the tutorial. A node that does not hear the leader takes over, unless FIXED=1 is set. So the first
 test fails, and the second passes. docs/how-to/pytest.md explains them.
