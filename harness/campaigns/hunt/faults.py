@@ -25,7 +25,7 @@ from splitbrain.harness.campaigns.hunt.settings import find_plan_option
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
 from splitbrain.harness.faults.disk import nodes_to_damage
 from splitbrain.harness.faults.schedule.episodes import EPISODES, MINOR, find_episode, list_feasible
-from splitbrain.harness.interfaces.protocols import CLIENTS, Tunable
+from splitbrain.harness.interfaces.protocols import CLIENTS, TRACER, Tunable
 from splitbrain.harness.plan.script import CATCH_UP, PlannedFault
 from splitbrain.harness.randomness.streams import Random
 from splitbrain.harness.runs.default_faults import FIRST_EPISODES, drop_unasked_kills
@@ -68,8 +68,9 @@ def choose_kinds(test: Test, user_fields: Collection[str], *, uses_episodes: boo
 def describe_missing_kinds(test: Test) -> list[str]:
     """Name the kinds of faults that a test's plan does not have, with a sentence for each reason."""
     by_reason = defaultdict(list)
+    kinds = set(test.plan.nemesis).union(*(find_episode(name).kinds for name in test.plan.episodes))
     for name, reason in _find_obstacles(test).items():
-        if name not in test.plan.nemesis and not find_fault(name).is_tailored:
+        if name not in kinds and not find_fault(name).is_tailored:
             by_reason[reason or "add them to --nemesis"].append(name)
     return [f"Not tested: {join_words(names)} faults ({reason})." for reason, names in by_reason.items()]
 
@@ -182,6 +183,7 @@ class FaultDraws:
         if has_crashes:
             # The round has crash points. No server promises to survive a crash while it first makes its files.
             candidates = [name for name in candidates if not self._adds_members(name)]
+            candidates = [name for name in candidates if not needs_tracer(self.find_kinds([name]))]
             # What a crash did to a follower often shows only once it leads, as it may after an episode of the table.
             candidates = [name for name in candidates if name in EPISODES] or candidates
             count = max(count, len(required) + 1)
@@ -270,6 +272,11 @@ class FaultDraws:
             return name, registry.summary(EPISODES[name].build)
         summary = find_fault(name).summary
         return f"single {name_fault(name)}", f"One {name_fault(name)}, of the leader or of any node: {summary}."
+
+
+def needs_tracer(kinds: Collection[str]) -> bool:
+    """Whether one of these kinds of faults traces the servers. A process can have only one tracer."""
+    return any(TRACER in find_fault(kind).uses for kind in kinds)
 
 
 def plan_condition(name: str, nodes: Sequence[str], seed: int, length_s: float, random: Random) -> PlannedFault:

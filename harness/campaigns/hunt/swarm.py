@@ -20,7 +20,13 @@ from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.campaigns.hunt import lengths
 from splitbrain.harness.campaigns.hunt.balancer import Balancer, Picks
 from splitbrain.harness.campaigns.hunt.crashes import KNOWN_FINDING_TURNS, CrashDraws, find_causes, repeat_causes
-from splitbrain.harness.campaigns.hunt.faults import FaultDraws, choose_kinds, describe_missing_kinds, plan_condition
+from splitbrain.harness.campaigns.hunt.faults import (
+    FaultDraws,
+    choose_kinds,
+    describe_missing_kinds,
+    needs_tracer,
+    plan_condition,
+)
 from splitbrain.harness.campaigns.hunt.loads import LoadDraws
 from splitbrain.harness.campaigns.hunt.novelty import Novelty
 from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
@@ -32,7 +38,7 @@ from splitbrain.harness.faults.catalogue import available_faults, find_fault
 from splitbrain.harness.faults.schedule.episodes import draw_episodes
 from splitbrain.harness.history.profile import Profile
 from splitbrain.harness.interfaces.options import find_option_name, unprefix_options
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, TRACER
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.plan import Fields
 from splitbrain.harness.plan.script import PlannedFault
@@ -230,7 +236,7 @@ class Swarm:
             if "target" not in self._user_fields and not may_kill_all(test):
                 changes["target"] = "one"
         if self._crashes.kinds:
-            has_other_tracer = any(TRACER in find_fault(name).uses for name in conditions)  # a process can have one
+            has_other_tracer = needs_tracer({*kinds, *conditions})
             changes["watch_files"] = not has_other_tracer and self._crashes.wants_to_watch(crashes, settings)
         if test.environment.is_simulated:
             changes["world"] = self._choose_world(plan.world, picks)

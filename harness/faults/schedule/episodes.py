@@ -458,6 +458,13 @@ def _kill_in_membership_change(draw: FaultMaker) -> list[PlannedFault]:
     return [removal, draw.fault("kill", "leader", draw.elections(0.05, 0.3), at_s=draw.elections(0.01, 0.3))]
 
 
+@_hunted_episode("kill-after-failed-write", "disk-failed-write kill", weight=1.5, nodes_min=1)
+def _kill_after_failed_write(draw: FaultMaker) -> list[PlannedFault]:
+    """Fail one write on every node, and kill all soon. A server that ignored the error had that data only in memory."""
+    failure = draw.fault("disk-failed-write", "all", draw.elections(0.1, 0.3))
+    return [failure, draw.fault("kill", "all", draw.elections(0.05, 0.3), cue="lifted")]
+
+
 # ── drawing ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
