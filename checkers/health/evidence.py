@@ -42,7 +42,7 @@ from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.fault_effects import assess_faults
-from splitbrain.harness.history.faults import FaultWindow
+from splitbrain.harness.history.faults import WITHOUT_PROOF, FaultWindow
 from splitbrain.harness.history.final_answers import (
     HARMLESS_READS,
     FinalAnswers,
@@ -474,7 +474,20 @@ def _describe_faults(run: RecordedRun) -> str:
     if effective < len(run.faults):
         faults = f"{effective:,} of {faults}"
     during = format_count(run.during_faults, "operation")
+    if _list_kinds_without_proof(run):
+        return f"{during} ran during {faults}."
     return f"{faults} took effect; {during} ran during faults."
+
+
+def _list_kinds_without_proof(run: RecordedRun) -> list[str]:
+    values = [op.value for op in run.history.fault_events if isinstance(op.value, dict)]
+    return sorted({str(value.get("kind")) for value in values if value.get(WITHOUT_PROOF)})
+
+
+def _note_faults_without_proof(run: RecordedRun) -> Iterator[Gap]:
+    for kind in _list_kinds_without_proof(run):
+        detail = f"Nothing proves that the fault {kind} took effect, only that its command succeeded: give it `prove`."
+        yield Gap(detail, is_tolerated=True, caveat=f"the fault {kind} has no proof")
 
 
 def _note_skipped_faults(run: RecordedRun) -> Iterator[Gap]:
@@ -935,7 +948,7 @@ NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
         _need_affected_traffic,
         _need_operations_during_faults,
     ),
-    "plan": (_note_untested_promises, _note_skipped_faults),
+    "plan": (_note_untested_promises, _note_skipped_faults, _note_faults_without_proof),
     "leader": (_note_an_unchanged_leader,),
     "nodes": (_need_several_nodes,),
     "sessions": (_need_hops,),

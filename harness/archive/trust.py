@@ -1,7 +1,7 @@
 """Remembers which commands, images and machines the user has run, so that a stranger's run starts none of its own.
 
 `$XDG_STATE_HOME/splitbrain.trusted/` has an empty file for each, named by a digest of the stored plan's system,
-environment and text options. `base/system_files.py` does the same for Python files.
+environment, text options and own faults. `base/system_files.py` does the same for Python files.
 """
 
 from __future__ import annotations
@@ -40,5 +40,8 @@ def _is_harmless(plan: Plan) -> bool:
 
 def _find_path(stored: Plan) -> Path:
     texts = {name: value for name, value in stored.options.items() if isinstance(value, str)}
-    content = msgspec.json.encode([stored.system, stored.on, texts], order="deterministic")
+    parts: list[object] = [stored.system, stored.on, texts]
+    if own_faults := stored.list_own_faults():
+        parts.append(own_faults)
+    content = msgspec.json.encode(parts, order="deterministic")
     return find_state_folder() / "splitbrain.trusted" / hashlib.sha256(content).hexdigest()

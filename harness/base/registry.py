@@ -24,6 +24,19 @@ GROUPS: Final = ("systems", "workloads", "faults", "checkers", "models", "report
 DRIVERS: Final = frozenset({"confluent_kafka", "kazoo", "nats", "pymongo", "pymysql", "redis"})
 """The modules that the extra `products` installs."""
 
+_declared: dict[tuple[str, str], Any] = {}
+"""What plans have declared, by group and name."""
+
+
+def declare(group: str, name: str, plugin: object) -> None:
+    """Let `load` find something that a plan declares. `names` leaves it out, since other plans do not have it."""
+    _declared[group, name] = plugin
+
+
+def has(group: str, name: str) -> bool:
+    """Whether `load` knows this name."""
+    return (group, name) in _declared or name in names(group)
+
 
 def names(group: str) -> list[str]:
     """Return all names in a group, sorted."""
@@ -49,6 +62,8 @@ def load(group: str, name: str) -> Any:
 
     entries = _entries(group)
     noun = group.removesuffix("s")
+    if name not in entries and (group, name) in _declared:
+        return _declared[group, name]
     if name not in entries:
         raise PlanError(f"There is no {noun} {name!r}.{advise_on_name(group, name)}")
     entry = entries[name]

@@ -24,14 +24,15 @@ def build_parser() -> Parser:
     kinds = {name: kind for name, kind in all_environments().items() if kind.clean}
     parser = Parser(
         prog="splitbrain cleanup",
-        description="Remove containers, networks, disks, namespaces, folders and servers that a killed harness left.",
+        description="Remove containers, networks, disks, namespaces, folders and servers that a killed harness left,"
+        " and lift its faults from commands.",
     )
     parser.add_argument(
         "--on",
         choices=tuple(kinds),
         default="docker",
-        help="where to clean up: this machine and its Docker engine (docker), this machine only (local), or remote"
-        " machines (ssh) (default: docker)",
+        help="where to clean up: this machine and its Docker engine (docker), this machine only (local, running),"
+        " or remote machines (ssh) (default: docker)",
     )
     parser.add_argument("--run", help="remove only what belongs to this run")
     parser.add_argument("--everything", action="store_true", help="also remove what belongs to live runs")

@@ -42,5 +42,6 @@ compose = EnvironmentKind(
 running = EnvironmentKind(
     "Servers that are running already, given by their addresses.",
     f"{__package__}.running.environment:RunningEnvironment",
+    clean=f"{__package__}.cleaning:clean_local",
     attaches=True,
 )

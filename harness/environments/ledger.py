@@ -11,6 +11,8 @@ across containers and reboots, because the kernel releases the lock however the 
 
 A ledger decides what gets deleted. So ledgers are kept only in folders that belong to this user and that no other user
 can open, and an entry is removed only if its name follows splitbrain's naming scheme.
+
+A fault from the user's commands is such a resource too. Its entry has the command that lifts it.
 """
 
 from __future__ import annotations
@@ -35,8 +37,9 @@ import msgspec
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.clock import sleep_s
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.shell import ShellCommand
 
-ResourceKind = Literal["link", "namespace", "folder"]
+ResourceKind = Literal["fault", "link", "namespace", "folder"]
 NO_RUN: Final = "work"
 """The run id of temporary things that belong to no stored run."""
 MOUNTS: Final = Path("/proc/self/mountinfo")
@@ -44,11 +47,20 @@ RETRIES_S: Final = (0.0, 0.05, 0.2, 0.5)
 """Pauses before each attempt to remove a folder: a process that is being killed may still write to it."""
 
 
-class LedgerEntry(msgspec.Struct, frozen=True):
+class LiftingCommand(msgspec.Struct, frozen=True):
+    """The user's shell command that lifts a fault, the folder in which it runs, and its time limit."""
+
+    text: str
+    folder: str
+    timeout_s: float
+
+
+class LedgerEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     """One line of a ledger: a resource that is about to be created."""
 
     kind: ResourceKind
     name: str
+    lift: LiftingCommand | None = None
 
 
 class Ledger:
@@ -79,12 +91,19 @@ class Ledger:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        if self._file.closed:  # it was discarded
+            return
         with self._file:
             _remove_all(self._path)
 
-    def add(self, kind: ResourceKind, name: str) -> None:
-        """Record a resource before creating it."""
-        line = msgspec.json.encode(LedgerEntry(kind=kind, name=name)) + b"\n"
+    def discard(self) -> None:
+        """Remove the ledger without removing what it lists, because that is gone already."""
+        self._path.unlink(missing_ok=True)
+        self._file.close()
+
+    def add(self, kind: ResourceKind, name: str, lift: LiftingCommand | None = None) -> None:
+        """Record a resource before creating it. A fault needs `lift`."""
+        line = msgspec.json.encode(LedgerEntry(kind=kind, name=name, lift=lift)) + b"\n"
         try:
             written = self._file.write(line)
         except OSError as error:
@@ -169,11 +188,10 @@ def _remove_all(path: Path) -> list[str]:
     removed = []
     failures = []
     # Links first: the kernel removes a deleted namespace's links only some time later.
-    removal_order = list(_REMOVERS)
+    removal_order = ["fault", *_REMOVERS]
     for entry in sorted(_read_entries(path), key=lambda entry: removal_order.index(entry.kind)):
-        pattern, remove = _REMOVERS[entry.kind]
         try:
-            if re.fullmatch(pattern, entry.name) and remove(entry.name):
+            if _remove(entry, path):
                 removed.append(f"{entry.kind} {entry.name}{suffix}")
         except InfrastructureError as error:
             failures.append(str(error))
@@ -195,6 +213,24 @@ def _read_entries(path: Path) -> list[LedgerEntry]:
 
 
 # ── removing ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _remove(entry: LedgerEntry, ledger: Path) -> bool:
+    """Remove a resource, and return whether it was there."""
+    if entry.kind != "fault":
+        pattern, remove = _REMOVERS[entry.kind]
+        return re.fullmatch(pattern, entry.name) is not None and remove(entry.name)
+    if entry.lift is None:
+        return False
+    advice = f"`splitbrain cleanup` tries again. If you lift it by hand, delete {ledger}."
+    try:
+        with ShellCommand(entry.lift.text, entry.lift.folder) as command:
+            if command.wait(entry.lift.timeout_s) == 0:
+                return True
+            problem = f"`lift` {command.describe()}."
+    except InfrastructureError as error:
+        problem = str(error)
+    raise InfrastructureError(f"The fault {entry.name} may still be in force. {problem} {advice}")
 
 
 def _remove_link(name: str) -> bool:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS, POWER_OFF, Tunable
+from splitbrain.harness.verdicts.fault_facts import find_facts
 
 BUGS: Final = {
     "net": "Bugs that need a partition, such as two leaders,",
@@ -16,19 +17,24 @@ BUGS: Final = {
     CRASH_POINTS: "Bugs that need a crash between two file operations",
 }
 """For each thing that faults use: the bugs that need it, as the subject of a sentence."""
+NEED_OF_EFFECT: Final = {"cuts": "net", "kills": "processes", "restarts": "processes", "shifts clocks": "clocks"}
 
 
-def describe_blind_spots(environment: Environment, options: Mapping[str, Any]) -> list[str]:
+def describe_blind_spots(environment: Environment, options: Mapping[str, Any], kinds: Iterable[str] = ()) -> list[str]:
     """Return a sentence for each class of bugs that cannot be found here, with the reason and a remedy.
 
-    The environment need not have started anything. `options` are the plan's options.
+    The environment need not have started anything. `options` are the plan's options, and `kinds` its own
+    faults. One of those may do what the environment cannot.
     """
     offered = set(environment.faults)
     if "disks" in offered:
         offered.add(POWER_OFF)
     lacking = environment.lacking(options) if isinstance(environment, Tunable) else {}
     sentences = []
+    replaced = {NEED_OF_EFFECT.get(find_facts(kind).effect) for kind in kinds}
     for need in BUGS:
+        if need in replaced:
+            continue
         if need in lacking or need not in offered:
             reason = lacking.get(need, f"{environment.name} has no such fault; use --on local as root, or --on docker")
             sentences.append(describe_blind_spot(need, reason))

@@ -19,6 +19,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence, Set
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol, TypeVar, runtime_checkable
 
@@ -111,6 +112,8 @@ class FaultContext:
         target: The nodes to hit, in the terms of `targets.resolve`.
         program: The only program of these nodes to hit; "" for all.
         probed: The kinds of cuts that real traffic has tested in this run. All faults of a run share the set.
+        run_id: Labels what a fault creates, so that `splitbrain cleanup` can find it.
+        at_end: Is closed however the run ends. A fault that would outlast the cluster leaves its undoing here.
     """
 
     kind: str
@@ -121,6 +124,8 @@ class FaultContext:
     random: Random
     program: str = ""
     probed: set[str] = field(default_factory=set)
+    run_id: str = ""
+    at_end: ExitStack = field(default_factory=ExitStack)
 
     def choose_nodes(self, view: ClusterView) -> tuple[str, ...]:
         """Return the nodes that the target stands for now. A group or a role covers only those that faults may hit."""
@@ -164,6 +169,8 @@ class FaultKind:
         is_phase: Whether it makes servers do work that a crash can interrupt, such as a stop or a compaction. Its name
             is then a phase for crash points, which lasts until it is lifted. Its injection may be cancelled.
         is_tailored: Whether it was written to show one known bug. A hunt draws it only if the user names it.
+        is_own: Whether a plan declares it. No other plan can have it then.
+        timeout_s: How long it may take to inject or to lift, if it has a limit of its own; else 0.
         real_event: What it stands for in production, as a sentence.
         differs: Where the injected fault does more or less than that; "" if no difference is known.
         effect, damage, voids_promises, loses_unsynced, noun, verbs: What the judge and the reports know of it; see
@@ -184,6 +191,8 @@ class FaultKind:
     is_instant: bool = False
     is_phase: bool = False
     is_tailored: bool = False
+    is_own: bool = False
+    timeout_s: float = 0.0
     effect: Effect = "other"
     damage: Damage = "none"
     voids_promises: bool = False
@@ -255,6 +264,8 @@ class FaultKind:
     @property
     def is_condition(self) -> bool:
         """Whether it only makes the links, clocks, disks or machines worse, so that hunts lay it under other faults."""
+        if self.is_own:
+            return False  # the user wants to see what it does by itself
         worsens_machine = self.effect == "other" and not self.needs.isdisjoint({"breakages", "limits"})
         return self.effect in ("degrades", "shifts clocks") or worsens_machine or self.damage == "permanent"
 

@@ -9,6 +9,7 @@ import asyncio
 import dataclasses
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import ExitStack
 from functools import partial
 from typing import Final
 
@@ -45,8 +46,10 @@ class FaultNemesis:
 
     Args:
         head_start_s: How long each fault of an episode waits before it strikes.
+        run_id: As in `FaultContext`.
 
     Attributes:
+        at_end: As in `FaultContext`. Close it when the run ends.
         lock: Held while a fault is injected or lifted. A rolling upgrade holds it while it replaces a node.
         phases: What the faults have made each node do.
     """
@@ -59,7 +62,10 @@ class FaultNemesis:
         find_cluster_status: FindClusterStatus,
         find_lock_holder: FindLockHolder = lambda: None,
         head_start_s: float = 0.0,
+        run_id: str = "",
     ) -> None:
+        self.at_end = ExitStack()
+        self._run_id = run_id
         self.lock = asyncio.Lock()
         self.phases = NodePhases(faults)
         self._plan = plan
@@ -173,6 +179,8 @@ class FaultNemesis:
             random=Streams(fault.draw).stream(f"faults/{fault.kind}"),
             program=program,
             probed=self._probed,
+            run_id=self._run_id,
+            at_end=self.at_end,
         )
         return FaultRunner(f"{fault.kind}-{index + 1}", kind, context, self.phases)
 

@@ -56,6 +56,35 @@ class Service(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=T
     is_hit: bool
 
 
+class OwnFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True, omit_defaults=True):
+    """A kind of fault that shell commands inject and lift (`runs/own_faults.py`).
+
+    Attributes:
+        inject, lift: The commands. They run on this machine, and may have placeholders such as {node}.
+        prove: A command that succeeds while the fault is in force, and only then; "" if there is none.
+        target: The nodes that it always hits, whatever the plan's target is; "" for none.
+        effect, summary: As in `FaultFacts`.
+        timeout_s: How long `inject` or `lift` may take, together with the proof.
+    """
+
+    inject: str
+    lift: str
+    prove: str = ""
+    target: str = ""
+    effect: str = "other"
+    summary: str = ""
+    timeout_s: float = 30.0
+
+    def list_commands(self) -> dict[str, str]:
+        """Return its commands by the name of their field."""
+        return {"inject": self.inject, "lift": self.lift, "prove": self.prove}
+
+    def masked(self) -> OwnFault:
+        """Return it with the passwords in its commands masked."""
+        masked_commands = {field: passwords.mask(command) for field, command in self.list_commands().items()}
+        return msgspec.structs.replace(self, **masked_commands)
+
+
 class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """Everything that decides a run. Times are in seconds.
 
@@ -85,6 +114,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         level: The isolation level by which transactions are judged. Empty for the one that the system promises.
         promises: The guarantees that the system promises; only these are judged. Empty for what the system declares.
         faults: An explicit list of faults, instead of random ones. It overwrites `nemesis` with their kinds.
+        own_faults: Kinds of faults that the user's commands inject, by name. Unset, it is no part of the digest.
         operations: An explicit list of client operations, including final reads, instead of the workload's.
         stop_on_violation: Whether the main phase ends when a checker finds a violation in the history so far.
         watch_files: Whether to count the servers' file calls by phase, even without crash points.
@@ -116,6 +146,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     level: str = ""
     promises: tuple[str, ...] = ()
     faults: tuple[PlannedFault, ...] | None = None
+    own_faults: dict[str, OwnFault] | msgspec.UnsetType = msgspec.UNSET
     operations: tuple[PlannedOp, ...] | None = None
     stop_on_violation: bool = False
     watch_files: bool = False
@@ -140,6 +171,15 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     def upgrade_options(self) -> tuple[str, ...]:
         """The options with which it asks for a rolling upgrade; () if it asks for none."""
         return tuple(name for name in UPGRADE_OPTIONS if self.options.get(name))
+
+    def list_own_faults(self) -> dict[str, OwnFault]:
+        """Return `own_faults`; {} if it is unset."""
+        return {} if self.own_faults is msgspec.UNSET else self.own_faults
+
+    def find_fault_passwords(self) -> list[str]:
+        """Return the passwords in the commands of `own_faults`."""
+        commands = [command for own in self.list_own_faults().values() for command in own.list_commands().values()]
+        return [password for command in commands for password in passwords.find_passwords(command)]
 
     def node_names(self) -> tuple[str, ...]:
         """Return n1, n2, ..."""
@@ -181,9 +221,13 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
                 masked_options[name] = passwords.MASK
             else:
                 masked_options[name] = passwords.mask(str(self.options[name]))
-        if not masked_options:
-            return self
-        return msgspec.structs.replace(self, options=self.options | masked_options)
+        plan = self
+        if masked_options:
+            plan = msgspec.structs.replace(plan, options=self.options | masked_options)
+        if self.find_fault_passwords():
+            own_faults = {name: own.masked() for name, own in self.list_own_faults().items()}
+            plan = msgspec.structs.replace(plan, own_faults=own_faults)
+        return plan
 
     def to_json(self) -> bytes:
         """Encode the plan without its passwords. Equal plans give equal bytes."""
@@ -273,4 +317,10 @@ def _describe_error(error: str) -> str:
         field, is_in_thresholds = unknown_field.groups()
         struct = Thresholds if is_in_thresholds else Plan
         return f"there is no field {field!r}.{suggest_name(field, struct.__struct_fields__)}"
+    own_field = re.fullmatch(r"Object (contains unknown|missing required) field `(.+?)` - at `\$\.own_faults.*`", error)
+    if own_field is not None:
+        problem, field = own_field.groups()
+        if problem == "missing required":
+            return f"each fault in 'own_faults' needs the command {field!r}."
+        return f"a fault in 'own_faults' has no field {field!r}.{suggest_name(field, OwnFault.__struct_fields__)}"
     return f"this is not a plan: {error}."

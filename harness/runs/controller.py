@@ -37,6 +37,7 @@ import msgspec
 from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, Run
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError, StoreError
 from splitbrain.harness.faults.blind_spots import describe_blind_spot, describe_blind_spots
+from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.client_proxy import ClientProxy
 from splitbrain.harness.faults.crash_points import CrashPoints, counting_file_calls
 from splitbrain.harness.faults.fault import cancel_repeating_faults
@@ -173,6 +174,7 @@ class Controller:
         self.lifecycle = self.system.lifecycle
         self._recover_s = self.lifecycle.recovery.seconds
         self._stops_s = self.plan.nodes * self.lifecycle.stop.seconds  # an upgrade stops one node after another
+        self._slowest_fault_s = max((find_fault(kind).timeout_s for kind in self.plan.nemesis), default=0.0)
         self._is_cancelled = False
         self._upgrade: RollingUpgrade | None = None
         self._is_real = not isinstance(self.environment, Traced)
@@ -260,7 +262,9 @@ class Controller:
 
         holders = Holders(lambda process: _find_home_node(self.plan, process % self.plan.concurrency))
         head_start_s = HEAD_START_S if self._clients_rush_at_faults(script) else 0.0
-        fault_nemesis = FaultNemesis(self.plan, faults, cluster, leaders.cluster_status, holders.node, head_start_s)
+        fault_nemesis = FaultNemesis(
+            self.plan, faults, cluster, leaders.cluster_status, holders.node, head_start_s, self.run.run_id
+        )
         first_leader = None
         if _has_triggers(faults):
             first_leader = await self.system.leader(cluster)
@@ -290,8 +294,9 @@ class Controller:
         )
         try:
             await self._begin_upgrade(parts, skips_clocks=bool(why_no_clocks))
-            async with self._follow_leader(parts):
-                await self._run_workload(parts, first_leader, stop)
+            with fault_nemesis.at_end:
+                async with self._follow_leader(parts):
+                    await self._run_workload(parts, first_leader, stop)
             servers.begin_recovery()
             async with servers.finding_dead() if self._is_real else nullcontext():
                 final_index = await self._recover_and_read(parts)
@@ -378,7 +383,7 @@ class Controller:
         """Record which classes of bugs this environment and this client cannot show."""
         sentences = []
         if self._is_real:
-            sentences += describe_blind_spots(self.environment, self.plan.options)
+            sentences += describe_blind_spots(self.environment, self.plan.options, self.plan.list_own_faults())
         if why_no_clocks:
             sentences.append(describe_blind_spot("clocks", why_no_clocks))
         unsupported = self._find_unsupported_operations()
@@ -417,9 +422,10 @@ class Controller:
         interpreter = parts.interpreter
         # Overtime can double the time limit (`schedule/overtime.py`).
         deadline_s = 2 * plan.time_limit_s + (plan.op_timeout_s + MAIN_PHASE_SLACK_S) + self._stops_s
+        slow_faults_s = 2 * len(plan.nemesis) * self._slowest_fault_s  # to inject and to lift one of each kind
         upgrading = nullcontext() if self._upgrade is None else self._upgrade.rolling(interpreter.announce, stop)
         async with (
-            self._main_phase(parts.recorder, deadline_s, stop),
+            self._main_phase(parts.recorder, deadline_s + slow_faults_s, stop),
             self._watch_triggers(parts, first_leader) as triggers,
             self._watch_exits(parts, stop),
             upgrading,
@@ -435,7 +441,7 @@ class Controller:
                 await interpreter.run(generator, stop=stop, impatient=self.workload.roles(plan).impatient)
 
         self._enter_phase("heal")
-        async with _deadline("heal", DEADLINES_S["heal"]):
+        async with _deadline("heal", DEADLINES_S["heal"] + slow_faults_s):
             if triggers is not None:
                 overdue = parts.nemesis.overdue_ops(triggers.struck)
                 if overdue:
@@ -780,7 +786,7 @@ class Controller:
             nemesis=fault_nemesis,
             random=streams.stream("generator"),
             op_timeout_s=self.plan.op_timeout_s,
-            nemesis_timeout_s=max(FAULT_S, 2 * self.lifecycle.stop.seconds),
+            nemesis_timeout_s=max(FAULT_S + self._slowest_fault_s, 2 * self.lifecycle.stop.seconds),
             answers=AnswerCheck(self.workload.header(self.plan)),
         )
         return interpreter

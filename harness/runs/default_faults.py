@@ -2,18 +2,19 @@
 
 A default run cuts the leader off, kills it and pauses it. It sets clocks where the environment can, and cuts the power
 if that is possible and the system is meant to survive it. A system that keeps no data loses only one node at a time.
-Where the servers are out of reach, it disturbs the connections of the clients.
+Where the servers are out of reach, it disturbs the connections of the clients. A plan with own faults gets those.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Set
 from typing import Final
 
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.episodes import EPISODES, find_episode, list_feasible
+from splitbrain.harness.interfaces.protocols import CLIENTS
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import FAULT_FIELDS
 from splitbrain.harness.runs.promises import ResolvedTest, find_promised, may_kill_all
@@ -57,6 +58,19 @@ def drop_unasked_kills(test: ResolvedTest, kinds: Collection[str], fields: Colle
     return tuple(kind for kind in kinds if not find_fault(kind).facts.crashes)
 
 
+def choose_other_kinds(plan: Plan, fields: Collection[str], offered: Set[str]) -> tuple[str, ...]:
+    """Return the kinds that replace the usual defaults; () if those stay, or the user's `fields` name kinds.
+
+    Args:
+        offered: What the plan's environment lets faults do, as in `FaultKind.needs`.
+    """
+    if any(name in fields for name in ("nemesis", "faults", "episodes")):
+        return ()
+    if own_faults := plan.list_own_faults():
+        return tuple(own_faults)
+    return CLIENT_KINDS if offered == {CLIENTS} else ()
+
+
 def with_default_faults(test: ResolvedTest, available: Collection[str]) -> Plan:
     """Return the test's plan with the default episodes; unchanged if its cluster cannot be cut or killed.
 
@@ -65,8 +79,6 @@ def with_default_faults(test: ResolvedTest, available: Collection[str]) -> Plan:
     """
     plan = test.plan
     kinds = [kind for kind in KINDS if kind in available]
-    if not kinds and test.environment.attaches and set(CLIENT_KINDS).issubset(available):
-        return replace(plan, nemesis=CLIENT_KINDS)
     if plan.nodes == 1 or not set(NEEDED).issubset(kinds):
         return plan
     if "power" in kinds:

@@ -39,6 +39,7 @@ from splitbrain.harness.runs.driver import Driver
 from splitbrain.harness.runs.early_stop import watch_for_violation
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.observer import Observer
+from splitbrain.harness.runs.own_faults import declare_own_faults
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly, limit_processor_time
 from splitbrain.harness.runs.promises import judges_sessions
 from splitbrain.harness.runs.read_back import read_and_judge, result_of_failure
@@ -79,6 +80,7 @@ def execute(
     """
     folder.mkdir(parents=True, exist_ok=True)
     run = Run(folder)
+    declare_own_faults(test.plan)  # another plan of this process may use the same names
     if test.plan.nemesis:
         run.write(FAULTS_FILE, encode_facts(list_facts(test.plan)))
     environment = test.build_environment()
@@ -174,7 +176,7 @@ def _find_secret_passwords(plan: Plan) -> list[str]:
     public_values = [plan.system, *plan.masked().options.values()]
     public_text = " ".join(str(value) for value in public_values)
     secrets = []
-    for option_passwords in plan.find_passwords().values():
+    for option_passwords in [*plan.find_passwords().values(), plan.find_fault_passwords()]:
         for password in option_passwords:
             is_ordinary_word = len(password) >= passwords.SHORTEST and not passwords.is_distinctive(password)
             if not is_ordinary_word or password not in public_text:

@@ -19,9 +19,9 @@ from splitbrain.harness.runs.resolve import fill_in_options, select
 def repeat_command(plan: Plan) -> str:
     """Return the command that runs a plan again. It names only what differs from the defaults.
 
-    A plan with listed faults or operations doesn't fit on a command line, so it is run from its file.
+    A plan with own faults, or listed faults or operations, doesn't fit on a command line. It is run from its file.
     """
-    if plan.faults is not None or plan.operations is not None:
+    if plan.faults is not None or plan.operations is not None or plan.list_own_faults():
         return "splitbrain run plan.json"
     plan = plan.masked()
     defaults = _find_defaults(plan)

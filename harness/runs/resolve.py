@@ -56,7 +56,14 @@ from splitbrain.harness.products.client_urls import UrlClients, find_url_clients
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.products.placeholders import refuse_in_client
 from splitbrain.harness.runs import promises
-from splitbrain.harness.runs.default_faults import NEEDED, drop_unasked_kills, names_faults, with_default_faults
+from splitbrain.harness.runs.default_faults import (
+    NEEDED,
+    choose_other_kinds,
+    drop_unasked_kills,
+    names_faults,
+    with_default_faults,
+)
+from splitbrain.harness.runs.own_faults import check_own_faults, declare_own_faults
 from splitbrain.harness.runs.upgrade import check_upgrade
 
 if TYPE_CHECKING:
@@ -161,6 +168,7 @@ def resolve(
         InfrastructureError: The environment's options don't work on this machine.
     """
     selection = select(plan, system=system, workload=workload)
+    declare_own_faults(selection.plan)
     complete_plan = _complete_plan(selection, nodes_are_set=isinstance(plan, Plan) or "nodes" in plan)
     if isinstance(plan, Plan):
         # Campaigns pass whole plans. Their episodes are defaults or were drawn by a hunt, so no user asked for them.
@@ -198,6 +206,7 @@ def resolve_stored(run: Run) -> Test:
         PlanError: Its workload or one of its checkers is not installed.
     """
     plan = run.plan()
+    declare_own_faults(plan)
     workload = registry.load("workloads", plan.workload)
     return Test(
         plan=plan,
@@ -362,6 +371,8 @@ def _find_level_of_url(plan: Plan, selection: Selection) -> str:
 
 def _choose_faults(test: Test, fields: Fields, system: System) -> Plan:
     """Return the test's plan with the default faults, unless the user's fields or the system's defaults name some."""
+    if kinds := choose_other_kinds(test.plan, fields, test.environment(test.plan.seed, test.base_image).faults):
+        return msgspec.structs.replace(test.plan, nemesis=kinds, episodes=())
     if not names_faults({*fields, *system.defaults}):
         available = available_faults(test.build_environment(), test.plan.options)
         return with_default_faults(test, available)
@@ -469,6 +480,11 @@ def _check_option(option: Option, value: Setting) -> Setting:
 
 def _check_passwords(plan: Plan) -> None:
     """Refuse a plan or a command that was copied from a stored run, where its passwords are masked."""
+    if any(passwords.MASK in password for password in plan.find_fault_passwords()):
+        raise PlanError(
+            f"A password in own_faults is masked as {passwords.MASK}, since no run stores one."
+            " Write it into the plan again, or use a variable such as $DB_PASSWORD."
+        )
     for name, option_passwords in plan.find_passwords().items():
         if any(passwords.MASK in password for password in option_passwords):
             raise PlanError(
@@ -525,6 +541,7 @@ def _check_fit(test: Test) -> None:
         suites.require_fit(suites.create_planned_checkers(plan), workload.header(plan).model, workload.operations)
     test.system.check_plan(plan)
     check_programs(plan, test.system)
+    check_own_faults(plan, test.system)
     validate_names(plan)
     check_targets(plan, workload.operations)
 

@@ -133,7 +133,7 @@ def find_facts(kind: str, stored: Mapping[str, FaultFacts] = NO_KINDS) -> FaultF
     """Return the facts of a kind: those in `stored`, else those in the registry, else UNKNOWN."""
     if kind in stored:
         return stored[kind]
-    if kind not in registry.names("faults"):
+    if not registry.has("faults", kind):
         return UNKNOWN
     try:
         return getattr(registry.load("faults", kind), "facts", UNKNOWN)

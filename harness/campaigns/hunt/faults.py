@@ -81,7 +81,8 @@ def _find_obstacles(test: Test) -> dict[str, str]:
     of_system = system_faults(test.system)
     lacking = environment.lacking(test.plan.options) if isinstance(environment, Tunable) else {}
     obstacles = {}
-    for name, kind in usable_faults().items():
+    own_kinds = {name: find_fault(name) for name in test.plan.list_own_faults()}
+    for name, kind in (usable_faults() | own_kinds).items():
         if not kind.system_needs <= of_system or find_episode(name).nodes_min > test.plan.nodes:
             continue
         obstacles[name] = kind.why_lacking(lacking)
@@ -220,7 +221,7 @@ class FaultDraws:
         if name in EPISODES:
             return EPISODES[name].weight * (PRODUCTIVE if name in FIRST_EPISODES else 1.0)
         kind = find_fault(name)
-        if kind.system_needs:
+        if kind.system_needs or kind.is_own:
             return PRODUCTIVE
         if self._attaches and CLIENTS in kind.needs:  # such servers are often applications, whose callers retry
             return 1.0

@@ -95,8 +95,10 @@ class Swarm:
     def __init__(self, fields: Fields, base_image: str | None = None) -> None:
         """Take the fields that the user has set, as `resolve` does, and raise what it raises."""
         all_fields = dict(fields)
-        selected = select(fields).plan
-        if selected.nodes == 1 and FAULT_FIELDS.isdisjoint(fields):
+        selection = select(fields)
+        selected = selection.plan
+        can_kill = "processes" in selection.environment(selected.seed, base_image).faults
+        if selected.nodes == 1 and can_kill and FAULT_FIELDS.isdisjoint(fields):
             all_fields["nemesis"] = tuple(kind for kind in selected.nemesis if find_fault(kind).effect != "cuts")
         # Resolve twice: the first test shows which faults are available, and the second one has them.
         described = resolve(all_fields, base_image=base_image)
@@ -333,7 +335,7 @@ class Swarm:
 
     def describe_blind_spots(self) -> list[str]:
         """Say which classes of bugs no round can show, and how to change that."""
-        sentences = describe_blind_spots(self.test.build_environment(), self.plan.options)
+        sentences = describe_blind_spots(self.test.build_environment(), self.plan.options, self.plan.list_own_faults())
         if self.plan.nodes == 1:
             sentences = [sentence for sentence in sentences if not sentence.startswith(BUGS["net"])]
         if not may_kill_all(self.test):

@@ -153,7 +153,8 @@ def observe_stored(run: Run) -> tuple[str, str]:
 
 
 def test_every_field_of_a_plan_is_varied() -> None:
-    assert sorted(VARIATIONS) == sorted(Plan.__struct_fields__)
+    needs_real_nodes = ["own_faults"]  # see test_own_faults.py
+    assert sorted([*VARIATIONS, *needs_real_nodes]) == sorted(Plan.__struct_fields__)
 
 
 @pytest.mark.parametrize("field", VARIATIONS)

@@ -1,0 +1,83 @@
+"""Runs a shell command that the user wrote, and that may leave a program behind, such as a server that it restarts.
+
+    with ShellCommand("kubectl apply -f chaos.yaml") as command:
+        status = command.wait(30.0)
+
+The command has a session of its own, so Ctrl-C does not reach it. Its output goes to a file without a name, because a
+pipe would stay open as long as any program that it has started.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import tempfile
+from contextlib import suppress
+from typing import Final, Self
+
+from splitbrain.harness.base import passwords
+from splitbrain.harness.base.errors import InfrastructureError
+
+QUOTE_MAX: Final = 200
+"""How many characters of the output a message quotes."""
+TAIL_BYTES: Final = 64 * 1024
+
+
+class ShellCommand:
+    """A command that runs during a `with` block. If it has not ended by then, its process group is killed.
+
+    Args:
+        folder: Its working directory; None for that of this process.
+
+    Raises:
+        InfrastructureError: On entry, if no shell can be started there.
+    """
+
+    def __init__(self, text: str, folder: str | None = None) -> None:
+        self._text = text
+        self._folder = folder
+
+    def __enter__(self) -> Self:
+        self._output = tempfile.TemporaryFile()
+        try:
+            self.process = subprocess.Popen(  # noqa: S603 - the command is the user's own
+                ["/bin/sh", "-c", self._text],
+                stdin=subprocess.DEVNULL,
+                stdout=self._output,
+                stderr=subprocess.STDOUT,
+                cwd=self._folder,
+                start_new_session=True,
+            )
+        except OSError as error:
+            self._output.close()
+            raise InfrastructureError(f"A command cannot be started: {error.filename}: {error.strerror}.") from error
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        if self.process.poll() is None:
+            with suppress(ProcessLookupError):
+                os.killpg(self.process.pid, signal.SIGKILL)
+            self.process.wait()
+        self._output.close()
+
+    def wait(self, timeout_s: float) -> int | None:
+        """Return its exit status; None if it still runs after this time."""
+        with suppress(subprocess.TimeoutExpired):
+            return self.process.wait(timeout_s)
+        return None
+
+    def describe(self) -> str:
+        """Say how it ended, as in "gave exit status 1: no such pod". Passwords are masked."""
+        status = self.process.poll()
+        ending = "did not end in time" if status is None else f"gave exit status {status}"
+        size = os.fstat(self._output.fileno()).st_size
+        tail = os.pread(self._output.fileno(), TAIL_BYTES, max(0, size - TAIL_BYTES)).decode(errors="replace")
+        with passwords.hiding([*passwords.find_passwords(self._text), *_find_secret_variables()]):
+            last_line = passwords.hide(passwords.mask(tail.strip().rpartition("\n")[2]))
+        return f"{ending}: {last_line[-QUOTE_MAX:]}" if last_line else ending
+
+
+def _find_secret_variables() -> list[str]:
+    """Return the values of the environment variables whose names speak of a password, a token or the like."""
+    return [value for name, value in os.environ.items() if value and passwords.NAME.search(name)]

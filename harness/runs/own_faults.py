@@ -1,0 +1,223 @@
+"""Faults from the user's own commands, which a plan declares:
+
+    [own_faults.pod-kill]
+    inject = "kubectl delete pod db-{number} --wait=false"
+    lift = "kubectl wait pod db-{number} --for condition=Ready"
+
+`declare_own_faults` makes each a `FaultKind` that is found by its name, like any other. The commands are always those
+of the run's own plan.
+
+The lifting command is written to a ledger before the fault is injected, and struck out once it has succeeded. So it
+runs however the run ends, or else in `splitbrain cleanup`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final, get_args
+
+from splitbrain.harness.base import commands, registry
+from splitbrain.harness.base.errors import InfrastructureError, PlanError, suggest_name
+from splitbrain.harness.base.shell import ShellCommand
+from splitbrain.harness.environments.ledger import Ledger, LiftingCommand
+from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
+from splitbrain.harness.faults.schedule.episodes import EPISODES
+from splitbrain.harness.faults.targets import ClusterView, resolve, validate
+from splitbrain.harness.history.faults import WITHOUT_PROOF
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import OwnFault
+from splitbrain.harness.products.placeholders import fill_placeholders, list_port_names, refuse_typos
+from splitbrain.harness.verdicts.fault_facts import STARTS_AGAIN, Effect, Verbs
+
+NAME: Final = re.compile(r"[a-z][a-z0-9]*(-[a-z0-9]+)*")
+POLL_S: Final = 0.02
+PROOF_POLL_S: Final = 0.2
+TIMEOUT_S_MAX: Final = 3600.0
+CANNOT_RUN: Final = (126, 127)
+"""The exit statuses of a shell that cannot find or start a program."""
+SPARES_SERVERS: Final = ("cuts", "degrades", "pauses", "shifts clocks", "disturbs clients")
+"""The effects under which no server may exit. Any other command may end one, which is then not the server's fault."""
+VERBS: Final = {
+    "cuts": Verbs(start=("is cut off", "are cut off"), end=("is connected again", "are connected again")),
+    "restarts": Verbs(start=("is restarted", "are restarted"), end=("is back", "are back")),
+    "kills": Verbs(start=("is killed", "are killed"), end=STARTS_AGAIN),
+}
+
+
+# ── declaring ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def declare_own_faults(plan: Plan) -> None:
+    """Let this process find the kinds of faults that a plan declares. Nothing is run.
+
+    Raises:
+        PlanError: A name is malformed or taken, or an effect is unknown.
+    """
+    for name, own in plan.list_own_faults().items():
+        if not NAME.fullmatch(name) or name == "none":
+            raise PlanError(f"own_faults: {name!r} cannot be the name of a fault. Write it like pod-kill.")
+        if name in registry.names("faults") or name in EPISODES:
+            raise PlanError(f"own_faults: there is a fault {name!r} already. Choose another name.")
+        registry.declare("faults", name, _build_kind(name, own))
+
+
+def _build_kind(name: str, own: OwnFault) -> FaultKind:
+    effects: tuple[Effect, ...] = get_args(Effect)
+    effect = next((effect for effect in effects if effect == own.effect), None)
+    if effect is None:
+        raise PlanError(f"own_faults.{name}: there is no effect {own.effect!r}.{suggest_name(own.effect, effects)}")
+    return FaultKind(
+        summary=own.summary or "the plan's own command",
+        needs=frozenset(),
+        make=CommandFault,
+        holds=effect in ("kills", "pauses"),
+        slot=f"own {name}",
+        target=own.target,
+        is_own=True,
+        timeout_s=own.timeout_s,
+        effect=effect,
+        damage="none" if effect in SPARES_SERVERS else "while recovering",
+        verbs=VERBS.get(effect),
+    )
+
+
+def check_own_faults(plan: Plan, system: System) -> None:
+    """Raise `PlanError` if one of the faults that a plan declares cannot work."""
+    for name, own in plan.list_own_faults().items():
+        if environment_traits(plan.on).is_simulated:
+            raise PlanError(f"The fault {name} runs commands, so it cannot run in the simulation: choose another --on.")
+        if not 0 < own.timeout_s <= TIMEOUT_S_MAX:
+            raise PlanError(f"own_faults.{name}.timeout_s must be above 0 and at most {TIMEOUT_S_MAX:g}.")
+        if not own.inject.strip() or not own.lift.strip():
+            raise PlanError(f'own_faults.{name} needs `inject` and `lift`. If nothing is to be undone: lift = "true".')
+        if own.target:
+            validate(own.target, plan.node_names())
+        for field, command in own.list_commands().items():
+            refuse_typos(f"own_faults.{name}.{field}", command)
+            for port in list_port_names(command):
+                if port not in system.ports:
+                    raise PlanError(f"own_faults.{name}.{field}: {plan.system} has no port {port!r}.")
+
+
+# ── injecting and lifting ────────────────────────────────────────────────────────────────────────────────────────────
+
+
+class CommandFault:
+    """Runs the commands of one fault on this machine, for each of its nodes. It implements `ChoosesTargets`."""
+
+    def __init__(self, context: FaultContext) -> None:
+        assert context.cluster.members is not None
+        self.view = ClusterView()
+        self._context = context
+        self._members = context.cluster.members
+        self._own = context.plan.list_own_faults()[context.kind]
+        self._ledger: Ledger | None = None
+        self._lifts: list[str] = []
+        self._proofs: list[str] = []
+
+    def choose_targets(self) -> Nodes:
+        """Return the nodes to hit; none if the command is the same for all, and the plan does not say whom it hits."""
+        context = self._context
+        nodes = context.cluster.nodes
+        names_no_node = len(nodes) > 1 and len(self._fill(self._own.inject, nodes)) == 1
+        if names_no_node and not self._own.target:
+            return ()
+        target = "one" if context.target == "random" else context.target  # the cluster may not survive more
+        targets = resolve(target, nodes, self.view.leader, context.random, self.view.roles)
+        if not targets:
+            raise NotNow(f"the cluster has no {target}")
+        free = tuple(node for node in targets if node not in self.view.taken | self.view.held)
+        if not free:
+            raise NotNow(f"another fault holds {' '.join(targets)}")
+        return free
+
+    async def inject(self, nodes: Nodes) -> Evidence:
+        own = self._own
+        deadline_s = asyncio.get_running_loop().time() + own.timeout_s
+        self._lifts = self._fill(own.lift, nodes)
+        self._proofs = self._fill(own.prove, nodes) if own.prove else []
+        self._write_ledger()
+        if failure := await _run_all(self._fill(own.inject, nodes), deadline_s, dies_with_us=True):
+            return Evidence(f"`inject` {failure}", proven=False)
+        if not own.prove:
+            text = "`inject` succeeded; the plan has no `prove`"
+            return Evidence(text, proven=True, figures={WITHOUT_PROOF: True})
+        if failure := await _await_proofs(self._proofs, deadline_s, lambda status: status == 0):
+            return Evidence(f"`inject` succeeded, but after {own.timeout_s:g} s `prove` {failure}", proven=False)
+        return Evidence("`inject` and `prove` succeeded", proven=True)
+
+    async def lift(self, nodes: Nodes) -> Evidence:
+        """Raises `InfrastructureError` if the command fails, so that the fault stays active and is lifted again."""
+        own = self._own
+        deadline_s = asyncio.get_running_loop().time() + own.timeout_s
+        if failure := await _run_all(self._lifts, deadline_s, dies_with_us=False):
+            raise InfrastructureError(f"`lift` of the fault {self._context.kind} {failure}.")
+        if self._ledger is not None:
+            self._ledger.discard()
+        if not own.prove:
+            return Evidence("`lift` succeeded", proven=True)
+        if failure := await _await_proofs(self._proofs, deadline_s, lambda status: status not in (0, *CANNOT_RUN)):
+            return Evidence(f"`lift` succeeded, but after {own.timeout_s:g} s `prove` {failure}", proven=False)
+        return Evidence("`lift` succeeded, and `prove` no longer does", proven=True)
+
+    def _fill(self, command: str, nodes: Nodes) -> list[str]:
+        """Return the command for each of these nodes, without repetitions. Without nodes, return that of the first."""
+        members = self._members
+        chosen = [members[node] for node in nodes] or members.nodes[:1]
+        return list(dict.fromkeys(fill_placeholders(command, node, members.nodes) for node in chosen))
+
+    def _write_ledger(self) -> None:
+        context = self._context
+        self._ledger = context.at_end.enter_context(Ledger(context.run_id))
+        for text in self._lifts:
+            command = LiftingCommand(text=text, folder=str(Path.cwd()), timeout_s=self._own.timeout_s)
+            self._ledger.add("fault", context.kind, command)
+
+
+async def _run_all(texts: list[str], deadline_s: float, *, dies_with_us: bool) -> str:
+    """Run commands side by side, and say how the first one failed; "" if all succeeded."""
+    results = await asyncio.gather(*(_run(text, deadline_s, dies_with_us=dies_with_us) for text in texts))
+    return next((description for status, description in results if status != 0), "")
+
+
+async def _await_proofs(texts: list[str], deadline_s: float, is_expected: Callable[[int], bool]) -> str:
+    """Repeat each command until its exit status is the expected one. Say how one ended instead; "" if none did."""
+    loop = asyncio.get_running_loop()
+
+    async def repeat(text: str) -> str:
+        last_description = ""
+        while True:
+            status, description = await _run(text, deadline_s, dies_with_us=True)
+            if status is None:
+                return last_description or description
+            if is_expected(status):
+                return ""
+            if status in CANNOT_RUN or loop.time() + PROOF_POLL_S >= deadline_s:
+                return description
+            last_description = description
+            await asyncio.sleep(PROOF_POLL_S)
+
+    failures = await asyncio.gather(*map(repeat, texts))
+    return next(filter(None, failures), "")
+
+
+async def _run(text: str, deadline_s: float, *, dies_with_us: bool) -> tuple[int | None, str]:
+    """Return a command's exit status, or None if it was killed at the deadline, and a clause about its end.
+
+    Args:
+        dies_with_us: Whether it is killed if this process is. An injection must not finish after `cleanup` has run.
+    """
+    loop = asyncio.get_running_loop()
+    with ShellCommand(text) as command, ExitStack() as stack:
+        if dies_with_us:
+            watchdog = commands.start_watchdog('kill -s KILL -- "-$1"', str(command.process.pid))
+            stack.callback(commands.cancel_watchdog, watchdog)
+        while command.process.poll() is None and loop.time() < deadline_s:  # noqa: ASYNC110 - it is no task of ours
+            await asyncio.sleep(POLL_S)
+        return command.process.returncode, command.describe()
