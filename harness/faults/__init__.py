@@ -7,6 +7,7 @@
 - `targets`    which nodes ("leader", "minority", ...) are hit, decided when the fault is injected
 - `leaders`    finds out which node leads
 - `partition`, `links`, `process`, `machine`, `disk`, `clock`, `membership`   the faults, one file per family
+- `clients`    the faults between clients and servers, which act in `client_proxy`
 - `schedule`   when faults are injected and lifted
 
 Every fault is four events: its invocation, its completion with evidence that it took effect, and the same two for

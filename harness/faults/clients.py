@@ -32,7 +32,8 @@ class ClientFault:
     """What these faults share. It implements `ChoosesTargets` and `Disturbance`.
 
     Attributes:
-        counted: What its count means, as in "answers lost".
+        count: How many messages or connections it has hit.
+        counted: What that count means, as in "answers lost".
     """
 
     counted = ""
@@ -45,7 +46,7 @@ class ClientFault:
         self._random = context.random
         self._share = context.random.uniform(*SHARES)
         self._nodes: Nodes = ()
-        self._count = 0
+        self.count = 0
         self._is_lifted = asyncio.Event()
 
     def choose_targets(self) -> Nodes:
@@ -72,17 +73,17 @@ class ClientFault:
             if connection.is_broken:
                 connection.reset()
         why_not_reached = self._proxy.describe_bypass()
-        if not why_not_reached and not self._count:
+        if not why_not_reached and not self.count:
             why_not_reached = f"no client exchanged a message with {' '.join(nodes)} meanwhile"
-        text = why_not_reached or f"{self.counted}: {self._count:,}"
+        text = why_not_reached or f"{self.counted}: {self.count:,}"
         return Evidence(text, proven=True, figures={"reached": not why_not_reached})
 
     async def on_message(self, connection: Connection, direction: Direction) -> None:
         if self._is_lifted.is_set() or connection.node not in self._nodes or not self._suits(connection, direction):
             return
-        is_first = self._count == 0  # even a short fault is to hit something
+        is_first = self.count == 0  # even a short fault is to hit something
         if is_first or self._random.random() < self._share:
-            self._count += 1
+            self.count += 1
             await self._hit(connection)
 
     def _list_connections(self) -> list[Connection]:
@@ -156,7 +157,7 @@ class ClientReset(ClientFault):
     async def inject(self, nodes: Nodes) -> Evidence:
         evidence = await super().inject(nodes)
         for connection in self._list_connections():
-            self._count += 1
+            self.count += 1
             connection.reset()
         return evidence
 

@@ -312,15 +312,15 @@ def _describe_error(error: str) -> str:
         if actual == "str" and re.fullmatch(r"faults(\[\d+\])?", field):  # as in `--faults kill`
             return "the field 'faults' lists single faults with their times. Name kinds of faults in 'nemesis'."
         return f"the field {field!r} must be {expected}, not {actual}."
-    unknown_field = re.fullmatch(r"Object contains unknown field `(.+?)`(?: - at `\$\.(thresholds)`)?", error)
-    if unknown_field is not None:
-        field, is_in_thresholds = unknown_field.groups()
-        struct = Thresholds if is_in_thresholds else Plan
-        return f"there is no field {field!r}.{suggest_name(field, struct.__struct_fields__)}"
     own_field = re.fullmatch(r"Object (contains unknown|missing required) field `(.+?)` - at `\$\.own_faults.*`", error)
     if own_field is not None:
         problem, field = own_field.groups()
         if problem == "missing required":
             return f"each fault in 'own_faults' needs the command {field!r}."
         return f"a fault in 'own_faults' has no field {field!r}.{suggest_name(field, OwnFault.__struct_fields__)}"
+    unknown_field = re.fullmatch(r"Object contains unknown field `(.+?)`(?: - at `\$\.(thresholds)`)?", error)
+    if unknown_field is not None:
+        field, is_in_thresholds = unknown_field.groups()
+        struct = Thresholds if is_in_thresholds else Plan
+        return f"there is no field {field!r}.{suggest_name(field, struct.__struct_fields__)}"
     return f"this is not a plan: {error}."

@@ -17,6 +17,7 @@ import asyncio
 import re
 from collections.abc import Callable
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from typing import Final, get_args
 
@@ -26,14 +27,14 @@ from splitbrain.harness.base.shell import ShellCommand
 from splitbrain.harness.environments.ledger import Ledger, LiftingCommand
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
 from splitbrain.harness.faults.schedule.episodes import EPISODES
-from splitbrain.harness.faults.targets import ClusterView, resolve, validate
+from splitbrain.harness.faults.targets import ClusterView, validate
 from splitbrain.harness.history.faults import WITHOUT_PROOF
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import OwnFault
 from splitbrain.harness.products.placeholders import fill_placeholders, list_port_names, refuse_typos
-from splitbrain.harness.verdicts.fault_facts import STARTS_AGAIN, Effect, Verbs
+from splitbrain.harness.verdicts.fault_facts import Effect, Verbs
 
 NAME: Final = re.compile(r"[a-z][a-z0-9]*(-[a-z0-9]+)*")
 POLL_S: Final = 0.02
@@ -46,7 +47,6 @@ SPARES_SERVERS: Final = ("cuts", "degrades", "pauses", "shifts clocks", "disturb
 VERBS: Final = {
     "cuts": Verbs(start=("is cut off", "are cut off"), end=("is connected again", "are connected again")),
     "restarts": Verbs(start=("is restarted", "are restarted"), end=("is back", "are back")),
-    "kills": Verbs(start=("is killed", "are killed"), end=STARTS_AGAIN),
 }
 
 
@@ -129,7 +129,7 @@ class CommandFault:
         if names_no_node and not self._own.target:
             return ()
         target = "one" if context.target == "random" else context.target  # the cluster may not survive more
-        targets = resolve(target, nodes, self.view.leader, context.random, self.view.roles)
+        targets = replace(context, target=target).choose_nodes(self.view)
         if not targets:
             raise NotNow(f"the cluster has no {target}")
         free = tuple(node for node in targets if node not in self.view.taken | self.view.held)

@@ -94,7 +94,7 @@ def _list_open_dimensions(test: Test, fixed_options: Collection[str]) -> dict[st
     """Return the values of each dimension that a hunt may change, the safest first."""
     plan = test.plan
     table = test.system.promises
-    if table is None:
+    if table is None or test.environment.attaches:  # running servers would not get the setting, only its promises
         return {}
     options = {option.name: option for option in test.system.options}
     dimensions: dict[str, Sequence[Setting]] = {}
@@ -132,7 +132,8 @@ class SettingDraws:
 
         table = test.system.promises
         self._settings = []
-        for option, values in test.system.varies.items():
+        varies = {} if test.environment.attaches else test.system.varies  # running servers keep their settings
+        for option, values in varies.items():
             decides_promises = table is not None and option in table.dimensions
             if option in plan.options and option not in fixed_options and not decides_promises:
                 columns = _label_values(make_unique(option.replace("_", "-")), values, masked_values=values)

@@ -1,0 +1,176 @@
+"""The faults between clients and servers do what they say to real connections, and their evidence is true."""
+
+import asyncio
+import socket
+from contextlib import asynccontextmanager, closing, suppress
+
+import pytest
+
+from splitbrain.harness.environments.running.environment import RunningCluster
+from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.harness.faults.client_proxy import ClientProxy
+from splitbrain.harness.faults.fault import FaultContext
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.product_protocol import LOOPBACK, is_listening
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.harness.randomness.streams import Streams
+from splitbrain.harness.runs.resolve import resolve
+
+LIMIT_S = 60
+
+
+class EchoServer:
+    """Sends every line back, and remembers it."""
+
+    def __init__(self, port):
+        self.port = port
+        self.lines = asyncio.Queue()
+
+    async def start(self):
+        self.server = await asyncio.start_server(self.serve, LOOPBACK, self.port)
+
+    async def serve(self, reader, writer):
+        with closing(writer), suppress(OSError, asyncio.CancelledError):
+            while line := await reader.readline():
+                self.lines.put_nowait(line)
+                writer.write(line)
+
+
+@asynccontextmanager
+async def proxied_server():
+    with socket.socket() as reservation:
+        reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reservation.bind((LOOPBACK, 0))
+        echo = EchoServer(reservation.getsockname()[1])
+        await echo.start()
+        cluster = RunningCluster({"n1": (LOOPBACK, echo.port)}, {}, key_prefix="")
+        try:
+            async with asyncio.timeout(LIMIT_S), ClientProxy.open(cluster, cluster.members):
+                yield echo, cluster
+        finally:
+            echo.server.close()
+
+
+def make_fault(kind, cluster, seed=0):
+    plan = Plan(nodes=1, op_timeout_s=1e6)  # a delay then lasts until it is lifted
+    random = Streams(seed).stream("faults")
+    return find_fault(kind).make(FaultContext(kind, PlannedFault(kind=kind), "all", plan, cluster, random))
+
+
+async def ask(address, line):
+    """Send a line over a new connection, and return the answer; b"" if the connection ends without one."""
+    reader, writer = await asyncio.open_connection(*address)
+    with closing(writer), suppress(ConnectionResetError):
+        writer.write(line)
+        return await reader.readline()
+    return b""
+
+
+async def wait_until(condition):
+    while not await condition():  # noqa: ASYNC110 - nothing announces it
+        await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("seed", range(8))  # some losses reset the connection, and some leave it silent
+@pytest.mark.parametrize(
+    ("kind", "is_received", "is_answered", "evidence"),
+    [
+        ("lost-request", False, False, "requests lost: 1"),
+        ("lost-answer", True, False, "answers lost: 1"),
+        ("client-reset", False, False, "connections reset: 1"),
+        ("client-delay", True, True, "requests and answers delayed: 1"),
+    ],
+)
+def test_a_fault_hits_the_first_message_and_none_after_it_is_lifted(kind, is_received, is_answered, evidence, seed):
+    async def main():
+        async with proxied_server() as (echo, cluster):
+            address = cluster.for_clients().address("n1")
+            fault = make_fault(kind, cluster, seed)
+            await fault.inject(["n1"])
+            asking = asyncio.create_task(ask(address, b"first\n"))
+
+            async def has_hit():
+                return fault.count > 0
+
+            await wait_until(has_hit)
+            assert echo.lines.qsize() == (kind == "lost-answer")
+            lifted = await fault.lift(["n1"])
+            assert (lifted.text, lifted.figures) == (evidence, {"reached": True})
+            assert await asking == (b"first\n" if is_answered else b"")
+            assert await ask(address, b"second\n") == b"second\n"
+            assert echo.lines.qsize() == 1 + is_received
+
+    asyncio.run(main())
+
+
+def test_a_connection_that_has_lost_a_request_delivers_no_later_one():
+    async def main():
+        async with proxied_server() as (echo, cluster):
+            for seed in range(12):
+                fault = make_fault("lost-request", cluster, seed)
+                await fault.inject(["n1"])
+                _, writer = await asyncio.open_connection(*cluster.for_clients().address("n1"))
+                with closing(writer), suppress(OSError):
+                    for _ in range(3):
+                        writer.write(b"line\n")
+                        await writer.drain()
+                        await asyncio.sleep(0.01)
+
+                async def has_hit(fault=fault):
+                    return fault.count > 0
+
+                await wait_until(has_hit)
+                await fault.lift(["n1"])
+            assert echo.lines.empty()
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(("successes", "reason"), [(0, "no client exchanged a message"), (50, "bypass the proxy")])
+def test_a_fault_that_no_client_passes_has_not_reached_them_and_says_why(successes, reason):
+    async def main():
+        async with proxied_server() as (_, cluster):
+            fault = make_fault("lost-answer", cluster)
+            await fault.inject(["n1"])
+            for _ in range(successes):
+                assert await ask(cluster.address("n1"), b"direct\n")
+                cluster.proxy.on_event(Op(process=0, type="ok", f="read"))
+            return await fault.lift(["n1"])
+
+    lifted = asyncio.run(main())
+    assert lifted.figures == {"reached": False}
+    assert reason in lifted.text
+
+
+def test_the_proxy_refuses_connections_while_its_server_is_down():
+    async def main():
+        async with proxied_server() as (echo, cluster):
+            address = cluster.for_clients().address("n1")
+
+            async def is_refused():
+                return not await is_listening(*address)
+
+            echo.server.close()
+            await wait_until(is_refused)
+            await echo.start()
+            await wait_until(lambda: is_listening(*address))
+            assert await ask(address, b"back\n") == b"back\n"
+
+    asyncio.run(main())
+
+
+def test_an_address_that_a_server_names_leads_to_the_proxy():
+    async def main():
+        async with proxied_server() as (echo, cluster):
+            node = cluster.for_clients().members.find(LOOPBACK, echo.port)
+            assert (node.host, node.ports["client"]) == cluster.for_clients().address("n1") != cluster.address("n1")
+
+    asyncio.run(main())
+
+
+def test_only_a_plan_with_these_faults_needs_a_proxy_and_running_has_them_by_default():
+    running = {"system": "etcd", "on": "running", "options": {"addresses": "127.0.0.1:1"}}
+    assert "lost-answer" in resolve(running).plan.nemesis
+    assert resolve(running).build_environment().needs == {"clients"}
+    assert resolve({**running, "nemesis": []}).build_environment().needs == set()

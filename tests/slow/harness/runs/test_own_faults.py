@@ -1,0 +1,148 @@
+"""Faults from a plan's own commands: what is proven, what is lifted, what is refused, and what is kept."""
+
+import asyncio
+
+import pytest
+
+from splitbrain.harness.archive import trust
+from splitbrain.harness.base.errors import InfrastructureError, PlanError
+from splitbrain.harness.campaigns.hunt.swarm import Swarm
+from splitbrain.harness.environments.ledger import remove_leftovers
+from splitbrain.harness.environments.running.environment import RunningCluster
+from splitbrain.harness.faults.nemesis import FaultNemesis
+from splitbrain.harness.history.circumstances import ClusterStatus
+from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import build_plan
+from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.harness.runs.resolve import resolve
+
+MARK = {"inject": "touch {node}", "lift": "rm -f {node}", "prove": "test -e {node}"}
+RUNNING = {"system": "etcd", "on": "running", "options": {"addresses": "127.0.0.1:1,127.0.0.1:2"}}
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder_of_its_own(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+
+
+def with_mark(**changes):
+    return {**RUNNING, "own_faults": {"mark": MARK | changes}}
+
+
+def perform(verbs, **changes):
+    """Start or stop the fault on n2, end the run, and return the completions."""
+    plan = resolve(with_mark(**changes)).plan
+    cluster = RunningCluster({"n1": ("127.0.0.1", 1), "n2": ("127.0.0.1", 2)}, {}, key_prefix="")
+
+    async def find_status():
+        return ClusterStatus("n1")
+
+    async def main():
+        nemesis = FaultNemesis(plan, [PlannedFault(kind="mark", target="n2")], cluster, find_status, run_id="marks")
+        with nemesis.at_end:
+            return [await nemesis.invoke(Op(process=NEMESIS, f=f"{verb}-mark", value={"planned": 0})) for verb in verbs]
+
+    return asyncio.run(main())
+
+
+def test_a_fault_is_proven_both_ways_and_lifted_once(tmp_path):
+    start, stop = perform(["start", "stop"], lift="rm {node} && echo {node} >> lifts")
+    assert (start.value["nodes"], start.value["proven"], stop.value["proven"]) == (["n2"], True, True)
+    assert "without_proof" not in start.value
+    assert (tmp_path / "lifts").read_text() == "n2\n"
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"inject": "echo no {node} here; exit 3"}, "exit status 3: no n2 here"),
+        pytest.param({"inject": "sleep 100", "timeout_s": 1}, "did not end in time", marks=pytest.mark.real_time),
+        pytest.param({"inject": "true", "timeout_s": 1}, "after 1 s `prove`", marks=pytest.mark.real_time),
+        ({"prove": "no-such-program"}, "exit status 127"),
+    ],
+)
+def test_a_fault_that_did_not_happen_is_not_proven(changes, reason):
+    (start,) = perform(["start"], **changes)
+    assert not start.value["proven"]
+    assert reason in start.value["evidence"]
+
+
+def test_a_fault_without_a_proof_says_so():
+    (start,) = perform(["start"], prove="")
+    assert start.value["without_proof"]
+
+
+def test_a_command_without_placeholders_hits_no_known_node_and_may_leave_a_program_running():
+    start, _ = perform(["start", "stop"], inject="sleep 100 & echo $! > pid", lift="kill $(cat pid)", prove="")
+    assert (start.value["nodes"], start.value["proven"]) == ([], True)
+
+
+def test_a_fault_is_lifted_when_the_run_ends_without_healing(tmp_path):
+    (start,) = perform(["start"])
+    assert start.value["proven"]
+    assert not (tmp_path / "n2").exists()
+
+
+def test_a_fault_that_cannot_be_lifted_is_left_to_cleanup(tmp_path, monkeypatch):
+    with pytest.raises(InfrastructureError, match=r"may still be in force.*splitbrain cleanup"):
+        perform(["start", "stop"], lift="test -e repaired && rm {node}")
+    (tmp_path / "repaired").touch()
+    monkeypatch.chdir("/")
+    assert list(remove_leftovers("marks")) == ["fault mark, of the run marks"]
+    assert not (tmp_path / "n2").exists()
+    assert list(remove_leftovers("marks")) == []
+
+
+def test_no_password_reaches_the_evidence_or_the_stored_plan(monkeypatch):
+    monkeypatch.setenv("CLOUD_TOKEN", "from-a-variable1")
+    inject = "f() { echo $2 $CLOUD_TOKEN {node}; false; }; f --password hunter2"
+    (start,) = perform(["start"], inject=inject)
+    assert start.value["evidence"].endswith("*** *** n2")
+    plan = resolve(with_mark(inject=inject)).plan
+    assert b"hunter2" not in plan.to_json()
+    with pytest.raises(PlanError, match="masked"):
+        resolve(plan.masked())
+
+
+def test_a_stored_plan_is_trusted_only_with_the_commands_that_the_user_has_run():
+    trust.remember(build_plan(RUNNING))
+    assert not trust.is_trusted(build_plan(with_mark()))
+    trust.remember(build_plan(with_mark()))
+    assert trust.is_trusted(build_plan(with_mark()))
+    assert not trust.is_trusted(build_plan(with_mark(prove="something else")))
+
+
+def test_a_plan_without_own_faults_keeps_its_digest():
+    assert b"own_faults" not in Plan().to_json()
+
+
+def test_a_run_gets_the_own_faults_and_a_hunt_adds_the_others():
+    assert resolve(with_mark()).plan.nemesis == ("mark",)
+    assert {"mark", "lost-answer"} <= set(Swarm(with_mark()).faults.names)
+    assert "mark" not in Swarm(RUNNING).faults.names
+
+
+def test_a_hunt_leaves_the_settings_of_running_servers_alone():
+    swarm = Swarm({**RUNNING, "system": "postgres"})
+    assert "synchronous-commit" not in {column.name for column in swarm.list_columns()}
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [
+        ({"own_faults": {"mark": MARK}}, "cannot run in the simulation"),
+        ({**RUNNING, "own_faults": {"kill": MARK}}, "already"),
+        ({**RUNNING, "own_faults": {"mark": {"inject": "true"}}}, "needs the command 'lift'"),
+        (with_mark(proof="true"), "Did you mean 'prove'"),
+        (with_mark(effect="kill"), "Did you mean 'kills'"),
+        (with_mark(inject="touch {nod}"), "Did you mean {node}"),
+        ({**RUNNING, "nemesis": ["mark"]}, "no fault 'mark' in this plan"),
+    ],
+)
+def test_a_mistake_is_refused_before_anything_runs(fields, reason):
+    resolve(with_mark())
+    with pytest.raises(PlanError) as refusal:
+        resolve(fields)
+    assert reason in str(refusal.value)
