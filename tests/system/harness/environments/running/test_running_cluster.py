@@ -12,27 +12,15 @@ from pathlib import Path
 
 import pytest
 
+from tests.support import ROOT
+
 pytestmark = pytest.mark.etcd
 
 SPLITBRAIN = (sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())")
 NODES = ("n1", "n2", "n3")
 LIMIT_S = 180
-PLAN = """
-system = "etcd"
-on = "running"
-rate = 50
-op_timeout_s = 5
-quiet_s = 1
-
-[options]
-addresses = "ADDRESSES"
-
-[own_faults.suspend]
-inject = "kill -STOP $(cat {node}.pid)"
-lift = "kill -CONT $(cat {node}.pid)"
-prove = "grep -q 'State:.*stopped' /proc/$(cat {node}.pid)/status"
-effect = "pauses"
-"""
+EXAMPLE = ROOT / "examples" / "own-faults.toml"
+PATIENT = ("--rate", "50", "--op-timeout", "5", "--quiet-period", "1")
 BOTH_KINDS = """
 [[faults]]
 kind = "lost-answer"
@@ -77,8 +65,9 @@ class HandMadeCluster:
             self.pids.append(server.pid)
 
     def start_run(self, faults: str, time_limit_s: int) -> subprocess.Popen[str]:
-        (self.folder / "plan.toml").write_text(PLAN.replace("ADDRESSES", self.addresses) + faults)
+        (self.folder / "plan.toml").write_text(EXAMPLE.read_text() + faults)
         command = [*SPLITBRAIN, "run", "plan.toml", "--json", "--store", "store", "--time-limit", str(time_limit_s)]
+        command += ["--addresses", self.addresses, *PATIENT]
         return subprocess.Popen(command, cwd=self.folder, env=self.variables, stdout=subprocess.PIPE, text=True)
 
     def is_suspended(self) -> bool:
