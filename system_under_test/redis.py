@@ -69,6 +69,13 @@ PROMISES = sb.PromiseTable(
         guarantees=BROKEN_BY_LOST_WRITES,
         reason="a replaced primary keeps serving, and Sentinel may promote a replica that lacks writes, even with WAIT",
         faults="partition kill pause power",
+        needs_replicas=True,
+    ),
+    sb.Break(
+        guarantees=BROKEN_BY_LOST_WRITES,
+        reason="while the log is being synced, writes are acknowledged before they are in the file",
+        faults="kill",
+        fsync=["everysec"],
     ),
 )
 

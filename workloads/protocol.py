@@ -37,6 +37,7 @@ class Workload:
         left_out: The optional operations that its generators must not send; set by `without`.
         options: Its command-line options.
         varies: The values that `splitbrain hunt` tries for some of these options, by name; the most usual first.
+        contended: The values among these under which its clients race most. Hunts on real nodes try them together.
         sets_pace: Whether its generator keeps to the plan's rate by itself.
         hops: Whether its sessions read from nodes that it chooses, in order to test replicas.
         is_audited: Whether the replicas are compared on the keys that it changes. Each change must name its key, a
@@ -49,6 +50,7 @@ class Workload:
     operations: frozenset[str]
     options: tuple[Option, ...]
     varies: Mapping[str, Sequence[Setting]] = MappingProxyType({})
+    contended: Mapping[str, Setting] = MappingProxyType({})
     optional_operations: frozenset[str] = frozenset()
     option_needs: Mapping[str, str] = MappingProxyType({})
     repeating_options: frozenset[str] = frozenset()

@@ -119,6 +119,7 @@ class TxnWorkload(Workload):
         "values": (0, 5),
         SLOW_MS.name: SLOW_TIMES_MS,
     }
+    contended = {"ops-per-key": 6, SLOW_MS.name: 20}  # others insert and update a key while a transaction is open
 
     def header(self, plan: Plan) -> Header:
         return Header(splitbrain=1, model="transactions", level=plan.level, workload=self.name, plan=plan.digest())

@@ -122,16 +122,15 @@ def _open_local(jobs: int | JobRange) -> Iterator[Workers]:
     job_range = jobs if isinstance(jobs, JobRange) else JobRange(least=jobs, most=jobs)
     headroom = Headroom(job_range)
 
-    def make(case: Case[Any], store: Path) -> CaseResult[Any]:
-        result = supervisor.make_case(case, store, pool_id=pool_id, shares_store=True)
-        headroom.may_grow = True
-        return result
+    def count_jobs() -> int:
+        headroom.may_grow = supervisor.has_begun(pool_id)
+        return headroom.count_jobs()
 
     with ThreadPoolExecutor(job_range.most, thread_name_prefix="supervisor") as executor:
         yield Workers(
             executor=executor,
-            make=make,
-            count=headroom.count_jobs,
+            make=partial(supervisor.make_case, pool_id=pool_id, shares_store=True),
+            count=count_jobs,
             dismiss=partial(supervisor.dismiss, pool_id),
             shares_store=True,
         )

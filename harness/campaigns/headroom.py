@@ -45,7 +45,7 @@ class Headroom:
     """Follows the load of the machine.
 
     Attributes:
-        may_grow: Set it once a run has ended. Until then, further runs would each build the same image.
+        may_grow: Set it once a run's servers have started. Until then, further runs would each build the same image.
     """
 
     def __init__(self, jobs: JobRange) -> None:

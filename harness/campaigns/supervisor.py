@@ -67,6 +67,11 @@ def make_case(case: Case[Any], store: Path, *, pool_id: str, shares_store: bool)
             return replace(result, run_id=run.run_id, files=files)
 
 
+def has_begun(pool_id: str) -> bool:
+    """Whether a run of one command has reached its main phase. Its images exist then, and its servers have started."""
+    return _find_pool(pool_id).has_begun
+
+
 def dismiss(pool_id: str) -> None:
     """End the running cases and the workers of one command. Returns when none of them is left in this process."""
     _find_pool(pool_id).dismiss()
@@ -85,9 +90,14 @@ def _read_files(folder: Path) -> dict[str, bytes]:
 
 @dataclass
 class _WorkerPool:
-    """The workers that one command has in this process."""
+    """The workers that one command has in this process.
+
+    Attributes:
+        has_begun: Whether one of them has reached the main phase of a run.
+    """
 
     is_dismissed: bool = False
+    has_begun: bool = False
     _idle: list[_WorkerProcess] = field(default_factory=list)
     _busy: int = 0
     _changed: threading.Condition = field(default_factory=threading.Condition)
@@ -209,6 +219,7 @@ class _WorkerProcess(ChildProcess):
                 if isinstance(message, MistakeInPlanError):
                     raise message
                 limit = message
+                pool.has_begun |= limit.phase == "main"
                 used_s = 0.0
             # A long gap means that we ourselves were suspended, and probably the worker with us. It does not count.
             now_s = self._read_clock_s()

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cache
+from typing import Final
 
 from splitbrain.harness.base import commands
 from splitbrain.harness.plan.script import FileOperation, Trigger
 
 AskTracer = Callable[[str, str, bytes], Awaitable[str]]
 """Runs a verb of `file_calls.py` on a node: (node, verb, input) → output."""
+WATCH_S: Final = 0.03
+"""How long `RemoteTracedFiles.watch` waits for a thread, before its caller may change the crash points."""
 
 
 class TracedFiles:
@@ -39,6 +43,44 @@ class TracedFiles:
             event, _, file = name.partition(" ")
             operations.append(FileOperation(event=event, file=file, count=count))
         return operations
+
+
+class RemoteTracedFiles(TracedFiles):
+    """For nodes on which each question starts a program. To poll them would take more processor time than the servers.
+
+    So a node is told its crash points only when they change, and one question waits there until a thread is held.
+
+    Args:
+        wait_s: How long that question waits before it is asked again.
+    """
+
+    def __init__(self, ask: AskTracer, wait_s: float) -> None:
+        super().__init__(ask)
+        self._wait_s = wait_s
+        self._armed: dict[str, Mapping[int, Trigger]] = {}
+        self._waiting: dict[str, asyncio.Future[str]] = {}
+
+    async def watch(self, node: str, points: Mapping[int, Trigger]) -> list[int]:
+        waiting = self._waiting.get(node)
+        if self._armed.get(node) != points:
+            self._armed.pop(node, None)  # if the question fails, they are not known
+            held = await super().watch(node, points)
+            self._armed[node] = dict(points)
+            if waiting is not None and (held or waiting.done() or not points):
+                self._waiting.pop(node).cancel()  # its answer is out of date
+            return held
+        if waiting is None:
+            waiting = asyncio.ensure_future(self._ask(node, "wait", str(self._wait_s).encode()))
+            # Retrieve any exception, so that asyncio does not log it if nobody asks again.
+            waiting.add_done_callback(lambda done: done.cancelled() or done.exception())
+            self._waiting[node] = waiting
+        await asyncio.wait([waiting], timeout=WATCH_S)
+        if not waiting.done():
+            return []
+        del self._waiting[node]
+        if waiting.exception() is not None:
+            del self._armed[node]  # the node may have lost them
+        return [number for number in map(int, json.loads(waiting.result())) if number in points]
 
 
 @cache

@@ -35,6 +35,8 @@ from splitbrain.harness.interfaces.system import SLOW_REQUEST, System
 
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that it can still tell `fail` from `info`."""
+RECONNECT_PAUSE_S: Final = 0.05
+"""The least time between two attempts to connect to a node that is down. Each costs more than a request."""
 ERROR_MAX: Final = 200
 SLOW_EVERY: Final = 8
 """Every so many of a client's chances to pause are taken."""
@@ -124,6 +126,7 @@ class KeyValueClient:
         self._pauses = Pauses(options, self._deadline_s)
         self._hops = bool(options.get("hops"))
         self._stores: dict[tuple[str, bool], Any] = {}  # by the arguments of `_connect`
+        self._connect_after_s: dict[str, float] = {}  # by each node that was not reached, on the loop's clock
         self._threads = self._make_thread()
         self._is_writing = False  # whether a write may be on its way, so that an error leaves its outcome open
 
@@ -286,7 +289,12 @@ class KeyValueClient:
         if (node, chosen) not in self._stores:
             options = {**self._options, "node_chosen": chosen}
             connect = self._product.connect
+            loop = asyncio.get_running_loop()
+            if node in self._connect_after_s:
+                await asyncio.sleep(self._connect_after_s[node] - loop.time())
+            self._connect_after_s[node] = loop.time() + RECONNECT_PAUSE_S
             store = await self._call(connect, self._members[node], options, self._deadline_s)
+            del self._connect_after_s[node]
             self._stores[node, chosen] = store
         return self._stores[node, chosen]
 

@@ -47,16 +47,25 @@ class Break:
         faults: Kinds of fault that can cause it, separated by spaces; "" if none is needed. "pause+power" needs both.
         anomalies: The kinds of anomalies that it explains, separated by spaces. By default, those whose cause is a
             stale read or something missing at the end; and if it gives up durability, also a lost write.
+        needs_replicas: Whether a cluster of one node is free of it.
         options: By option, the values that allow it. Other options do not matter.
     """
 
     def __init__(
-        self, guarantees: str, reason: str, faults: str = "", anomalies: str = "", **options: Collection[Setting]
+        self,
+        guarantees: str,
+        reason: str,
+        faults: str = "",
+        anomalies: str = "",
+        *,
+        needs_replicas: bool = False,
+        **options: Collection[Setting],
     ) -> None:
         self._guarantees = frozenset(guarantees.split())
         self.reason = reason
         self.faults = tuple(_parse_faults(combination) for combination in faults.split())
         self.anomalies = frozenset(anomalies.split())
+        self.needs_replicas = needs_replicas
         self._options = options
 
     def applies(self, configuration: Configuration, faults: Faults, guarantee: str) -> bool:
@@ -79,7 +88,8 @@ class Break:
 def stale_reads(**options: Collection[Setting]) -> Break:
     """Declare that with these options a node serves reads from its local, possibly stale copy."""
     guarantees = "linearizability read-your-writes monotonic-reads transactions"
-    return Break(guarantees, "a node answers from what it has, and may lag behind", faults="", anomalies="", **options)
+    reason = "a node answers from what it has, and may lag behind"
+    return Break(guarantees, reason, faults="", anomalies="", needs_replicas=False, **options)
 
 
 class PromiseTable:
@@ -141,6 +151,12 @@ class PromiseTable:
         narrowed.dimensions = dimensions
         narrowed.faults = tuple(faults for faults in self.faults if faults.issubset(kinds))
         return narrowed
+
+    def for_one_node(self) -> PromiseTable:
+        """Return the table without the breaks that need replicas."""
+        alone = copy(self)
+        alone.breaks = tuple(exception for exception in self.breaks if not exception.needs_replicas)
+        return alone
 
     def level(self, configuration: Configuration) -> str:
         """Return the isolation level that the guarantee "transactions" stands for in this configuration."""

@@ -20,7 +20,7 @@ def logging_to(file: Path, show_warning: Callable[[str], None] | None = None) ->
         show_warning: Called with the first warning of each kind, and at the end with the number of further ones.
     """
     file_handler = logging.FileHandler(file, encoding="utf-8", delay=True)
-    file_handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
+    file_handler.setFormatter(_FirstTracebacks())
     first_warnings = _FirstWarnings(show_warning or (lambda _text: None))
     logger = logging.getLogger()
     previous_hook = threading.excepthook
@@ -41,6 +41,26 @@ def logging_to(file: Path, show_warning: Callable[[str], None] | None = None) ->
         repeats = first_warnings.counts.total() - len(first_warnings.counts)
         if repeats:
             first_warnings.show(f"{repeats:,} more warnings like these in {file.name}")
+
+
+class _FirstTracebacks(logging.Formatter):
+    """Gives only the first error of each logger and type its traceback.
+
+    A library may log each refused connection. Formatting all their tracebacks takes longer than the requests do.
+    """
+
+    def __init__(self) -> None:
+        super().__init__("%(asctime)s %(levelname)s %(name)s: %(message)s")
+        self._seen: set[tuple[str, type]] = set()
+
+    def format(self, record: logging.LogRecord) -> str:
+        _, error, _ = record.exc_info or (None, None, None)
+        kind = (record.name, type(error))
+        if error is None or kind not in self._seen:
+            self._seen.add(kind)
+            return super().format(record)
+        brief = logging.makeLogRecord({**vars(record), "exc_info": None, "exc_text": None})
+        return f"{super().format(brief)} ({type(error).__name__}: {error})"
 
 
 class _FirstWarnings(logging.Handler):

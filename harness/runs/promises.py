@@ -63,6 +63,8 @@ def promises_of(plan: Plan, system: System) -> RunPromises | None:
     table = _build_table(plan.promises) if plan.promises else system.promises
     if table is None:
         return None
+    if plan.nodes == 1:
+        table = table.for_one_node()
     try:
         judged = suites.judged_guarantees(plan.workload, table)
     except PlanError:  # the workload is not installed here

@@ -22,6 +22,7 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.campaigns.hunt.balancer import Picks
 from splitbrain.harness.campaigns.hunt.settings import find_plan_option
+from splitbrain.harness.campaigns.hunt.setups import is_race
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
 from splitbrain.harness.faults.disk import nodes_to_damage
 from splitbrain.harness.faults.schedule.episodes import EPISODES, MINOR, find_episode, list_feasible
@@ -44,6 +45,11 @@ UNPROMISED: Final = 0.15
 UNPROMISED_ROUND: Final = "nothing is promised"
 PROMISED_ROUNDS: Final = {"something is promised": 9.0, UNPROMISED_ROUND: 1.0}
 """Likewise, the weights of whole rounds, if some episodes or kinds leave nothing promised."""
+OPENINGS: Final = ("kill-all", "power-all")
+CRASH_FIRST: Final = "all nodes crash first"
+OPENING_ROUNDS: Final = {CRASH_FIRST: 1.0, "any episode comes first": 2.0}
+"""A new cluster has no snapshot and has seen no second election, so it recovers from its first log alone. Any other
+fault may end that state, and a real hunt has too few rounds to begin with such a crash by chance."""
 CONDITION_BEGINS: Final = (0.5, 0.65)
 """When a condition begins, as a share of the main phase."""
 HOLDING_LASTS: Final = (0.1, 0.2)
@@ -128,6 +134,14 @@ class FaultDraws:
             self.uses_episodes = False
             self.names = list(plan.nemesis) or [NO_FAULTS]
 
+    def add_names_of(self, test: Test) -> None:
+        """Add the episodes and conditions that only this other test survives."""
+        if not self.uses_episodes or self._is_listed:
+            return
+        other = FaultDraws(test, may_use_episodes=True)
+        self.names = list(dict.fromkeys([*self.names, *other.names]))
+        self.conditions = list(dict.fromkeys([*self.conditions, *other.conditions]))
+
     def has_useful(self, test: Test) -> bool:
         """Whether `list_useful` would list anything."""
         return any(self.is_promised(test, self.find_kinds([name])) for name in self._list_suitable(self.names, test))
@@ -168,7 +182,7 @@ class FaultDraws:
         plan = test.plan
         table = test.system.promises
         settings = tuple(plan.options.get(find_plan_option(test, name)) for name in table.dimensions) if table else ()
-        key = (plan.workload, find_judged(test), settings, frozenset(kinds))
+        key = (plan.workload, plan.nodes, find_judged(test), settings, frozenset(kinds))
         if key not in self._promised:
             self._promised[key] = bool(find_promised(test, kinds))
         return self._promised[key]
@@ -178,7 +192,8 @@ class FaultDraws:
         if test.plan.faults is not None:
             return self.names
         unpromised = self.list_unpromised(test)
-        if unpromised and not has_crashes and picks.choose(PROMISED_ROUNDS) == UNPROMISED_ROUND:
+        may_be_unpromised = unpromised and not has_crashes and not is_race(picks)
+        if may_be_unpromised and picks.choose(PROMISED_ROUNDS) == UNPROMISED_ROUND:
             return self._choose_unpromised(unpromised, count, picks)
         candidates = self.list_useful(test)
         if has_crashes:
@@ -188,7 +203,7 @@ class FaultDraws:
             # What a crash did to a follower often shows only once it leads, as it may after an episode of the table.
             candidates = [name for name in candidates if name in EPISODES] or candidates
             count = max(count, len(required) + 1)
-        names = list(required)
+        names = self._choose_opening(test, candidates, required, picks)
         main_kinds = [] if self.uses_episodes else [name for name in candidates if self._weigh(name) >= PRODUCTIVE]
         if main_kinds:  # the lesser kinds do little without a cut or a crash
             names.append(picks.choose_fault(dict.fromkeys(main_kinds, PRODUCTIVE)))
@@ -202,6 +217,19 @@ class FaultDraws:
                 break
             names.append(picks.choose_fault(weights))
         return names
+
+    def _choose_opening(
+        self, test: Test, candidates: Sequence[str], required: Sequence[str], picks: Picks
+    ) -> list[str]:
+        """Return the required names, in some real rounds after a crash of all nodes."""
+        openings = [name for name in OPENINGS if name in candidates]
+        is_real_cluster = test.plan.nodes > 1 and not test.environment.is_simulated
+        if not (openings and is_real_cluster) or picks.is_plain or self._is_listed or is_race(picks):
+            return list(required)
+        if picks.choose_beside(OPENING_ROUNDS, related=()) != CRASH_FIRST:
+            return list(required)
+        _, opening = picks.choose_beside({(CRASH_FIRST, name): 1.0 for name in openings}, related=())
+        return list(dict.fromkeys([opening, *required]))
 
     def _adds_members(self, name: str) -> bool:
         return any(find_fault(kind).changes_members for kind in self.find_kinds([name]))

@@ -39,8 +39,12 @@ class LoadDraws:
             for factor, weight in CROWDS.items():
                 self._crowds[Column(name="concurrency", value=str(plan.concurrency * factor))] = weight
 
-    def choose(self, picks: Picks, *, needs_writes: bool) -> tuple[dict[str, float], list[Column], list[Column]]:
+    def choose(
+        self, picks: Picks, *, needs_writes: bool, is_race: bool = False
+    ) -> tuple[dict[str, float], list[Column], list[Column]]:
         """Choose a load. A round that `needs_writes`, as for a snapshot, gets no rate below the usual one.
+
+        A race gets a rate above it.
 
         Returns:
             The fields of the plan that it sets, its values, and those of them that go without saying.
@@ -51,6 +55,8 @@ class LoadDraws:
         if self._rates:
             lowest = self._usual_rate if needs_writes else 0.0
             rates = {rate: weight for rate, weight in self._rates.items() if _get_number(rate) >= lowest}
+            if is_race:
+                rates = {rate: weight for rate, weight in rates.items() if _get_number(rate) > self._usual_rate}
             rate = picks.choose(rates or self._rates)
             fields["rate"] = float(rate.value)
             columns.append(rate)

@@ -53,6 +53,9 @@ JUDGING_FIELDS: Final = frozenset({"promises", "checkers"})
 UNUSUAL_OPTIONS: Final = 2.5
 """About how many options of a round are unusual. If all were at once, they would undo each other."""
 UNUSUAL_SHARE_MAX: Final = 0.6
+CONTENDED: Final = "contended"
+OPTION_STYLES: Final = {CONTENDED: 1.5, "mixed": 1.0}
+"""A real hunt has too few rounds to combine the options of a race by chance. So they come first, and often."""
 TESTS_CACHED: Final = 256
 
 
@@ -73,6 +76,8 @@ class SetupDraws:
         chooses_workload: Whether the user has left the workload open.
         supported: The operations that the clients have; None while they are programs that have not said so.
         tests: The plainest test of each workload that can give a finding, the plan's own first.
+        durable_test: A test whose nodes keep their data when all are killed, if those of the user's test do not.
+            It has the strongest promises, and one node if only that is enough.
     """
 
     def __init__(
@@ -106,6 +111,9 @@ class SetupDraws:
         for name in dict.fromkeys(names):
             if workload_test := self._find_test(replace(self._plainest, workload=name)):
                 self.tests[name] = workload_test
+        self.durable_test = None
+        if not may_kill_all(test):
+            self.durable_test = next(filter(may_kill_all, self.tests.values()), None)
         self._sizes = self._weigh_sizes(fixed_fields)
         self._dropped_sizes: set[Column] = set()
 
@@ -137,8 +145,12 @@ class SetupDraws:
         sizes = {Column(name="nodes", value=str(plan.nodes)): USUAL_SIZE}
         for nodes, weight in SIZES.items():
             test = self._find_test(replace(self._plainest, workload=next(iter(self.tests)), nodes=nodes))
-            if test is not None and (nodes > 1 or may_kill_all(test)):  # what else could be done to a single node?
-                sizes.setdefault(Column(name="nodes", value=str(nodes)), weight)
+            if test is None or (nodes == 1 and not may_kill_all(test)):  # what else could be done to a single node?
+                continue
+            promises_more = nodes == 1 and not may_kill_all(next(iter(self.tests.values())))
+            if promises_more:
+                self.durable_test = test
+            sizes.setdefault(Column(name="nodes", value=str(nodes)), USUAL_SIZE if promises_more else weight)
         return sizes
 
     def drop_size(self, nodes: int) -> None:
@@ -201,13 +213,27 @@ class SetupDraws:
             wanted = Column(name="nodes", value=str(nodes))
             size = picks.take(wanted) if wanted in sizes else picks.choose(sizes)
             setup = self._prefer(replace(setup, nodes=int(size.value)), setup)
-        setup = self._prefer(replace(setup, configuration=self._promises.choose(picks)), setup)
-        if not (is_plain or picks.is_plain):
-            setup = self._add_options(setup, self._choose_unusual_options(workload, picks))
+        has_usual_options = is_plain or picks.is_plain
+        contended = [] if has_usual_options else self._choose_contended(workload, picks)
+        # A race keeps the strongest promises, and so does a single node that is drawn for what it promises.
+        is_alone_for_promises = setup.nodes == 1 < self._plainest.nodes and self.durable_test is not None
+        if not contended and not is_alone_for_promises:
+            setup = self._prefer(replace(setup, configuration=self._promises.choose(picks)), setup)
+        if not has_usual_options:
+            setup = self._add_options(setup, contended or self._choose_unusual_options(workload, picks))
 
         test = self._find_test(setup)
         assert test is not None
         return test, *self._label(setup)
+
+    def _choose_contended(self, workload: str, picks: Picks) -> list[tuple[str, Setting]]:
+        """Return the open options under which a workload's clients race most, if it is their turn."""
+        test = self.tests[workload]
+        open_options = self._list_options(workload)
+        contended = [(option, value) for option, value in test.workload.contended.items() if option in open_options]
+        if not contended or test.environment.is_simulated:
+            return []
+        return contended if picks.choose_beside(OPTION_STYLES, related=()) == CONTENDED else []
 
     def _choose_unusual_options(self, workload: str, picks: Picks) -> list[tuple[str, Setting]]:
         """Choose the options of a workload that leave their usual value, and their values."""
@@ -289,6 +315,11 @@ class SetupDraws:
                 f"Not tested: {join_words(undecidable)}, because the checkers need values that are unique."
             )
         return sentences
+
+
+def is_race(picks: Picks) -> bool:
+    """Whether a round has chosen the options under which its clients race most."""
+    return CONTENDED in picks.chosen
 
 
 def _list_undecidable_options(test: Test) -> list[str]:

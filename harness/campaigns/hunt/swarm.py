@@ -31,7 +31,7 @@ from splitbrain.harness.campaigns.hunt.loads import LoadDraws
 from splitbrain.harness.campaigns.hunt.novelty import Novelty
 from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
 from splitbrain.harness.campaigns.hunt.settings import SettingDraws
-from splitbrain.harness.campaigns.hunt.setups import SetupDraws
+from splitbrain.harness.campaigns.hunt.setups import SetupDraws, is_race
 from splitbrain.harness.campaigns.hunt.states import ReachedStates
 from splitbrain.harness.faults.blind_spots import BUGS, describe_blind_spots
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
@@ -50,6 +50,8 @@ from splitbrain.harness.verdicts.hunt import Column
 
 SCHEDULERS: Final = {"fifo": 2.0, "random": 2.0, "pct": 1.0}
 PCT_DEPTHS: Final = (2, 3, 4)
+CALM_SHARE: Final = 1 / 3
+"""The share of a race that passes before its first episode. Clients cannot race while the cluster is down."""
 UNDECIDED_MAX: Final = 3
 """A value is drawn no more after this many rounds without a decision, if it never had one and another value did."""
 FAULT_FIELDS: Final = frozenset({"nemesis", "faults", "episodes"})
@@ -130,6 +132,9 @@ class Swarm:
                 f"With these options and faults, {short_name(self.plan.system)} promises nothing that can be tested."
                 " Choose safer options or other faults, or say what you expect with --promises."
             )
+        self._keeps_data = may_kill_all(self.test) or self._setups.durable_test is not None
+        if self._setups.durable_test is not None:
+            self.faults.add_names_of(self._setups.durable_test)
         is_simulated = self.test.environment.is_simulated
         self._has_long_rounds = self.faults.uses_episodes and not is_simulated
         self._settings = SettingDraws(self.test, self.plan, self._typed_options)
@@ -161,7 +166,7 @@ class Swarm:
     def _list_crash_kinds(self) -> list[str]:
         available = available_faults(self.test.build_environment(), self.plan.options)
         chooses_times = self.faults.uses_episodes or self._spares_majority
-        if not (chooses_times and CRASH_POINTS in available and may_kill_all(self.test)):
+        if not (chooses_times and CRASH_POINTS in available and self._keeps_data):
             return []
         return sorted(kind for kind in self.plan.nemesis if find_fault(kind).is_plain_crash)
 
@@ -203,6 +208,8 @@ class Swarm:
 
         # The faults.
         crash_kinds = [kind for kind in self._crashes.kinds if self.faults.is_promised(test, {kind})]
+        if self._setups.durable_test is not None and not may_kill_all(test):
+            crash_kinds = []
         crashes, fault_names = self._crashes.choose(
             self._rounds, crash_kinds, self.faults.list_useful(test), picks.chosen, nodes=test.plan.nodes
         )
@@ -220,12 +227,17 @@ class Swarm:
             avoided = self._settings.list_unpromising()
         plan, settings = self._settings.choose(reopen(test.plan, self._typed_options), avoided, picks)
         needs_writes = bool(crashes) or self.faults.has_lag(fault_names)
-        load, load_values, usual_load_values = self._loads.choose(picks, needs_writes=needs_writes)
+        load, load_values, usual_load_values = self._loads.choose(
+            picks, needs_writes=needs_writes, is_race=is_race(picks)
+        )
 
         changes: dict[str, Any] = {"seed": seed, "time_limit_s": length_s, **load}
         if self.faults.uses_episodes:
+            episodes = self._plan_episodes(test, plan, repeat_causes(fault_names, crashes), length_s, random)
+            if episodes and is_race(picks):
+                episodes[0] = msgspec.structs.replace(episodes[0], at_s=round(CALM_SHARE * length_s, 3))
             changes["faults"] = (
-                *self._plan_episodes(test, plan, repeat_causes(fault_names, crashes), length_s, random),
+                *episodes,
                 *self._crashes.plan(crashes, length_s, random),
                 *(plan_condition(name, plan.node_names(), seed, length_s, random) for name in conditions),
             )
@@ -338,12 +350,12 @@ class Swarm:
         sentences = describe_blind_spots(self.test.build_environment(), self.plan.options, self.plan.list_own_faults())
         if self.plan.nodes == 1:
             sentences = [sentence for sentence in sentences if not sentence.startswith(BUGS["net"])]
-        if not may_kill_all(self.test):
+        if not self._keeps_data:
             reason = "durability is not promised with these options"
             if "server" in self.plan.options:
                 reason = "nothing says that the system keeps its data: give your server {data}, or promise durability"
             sentences.append(f"Bugs in recovery from the disk cannot show, because {reason}.")
-        if self.faults.uses_episodes and may_kill_all(self.test):
+        if self.faults.uses_episodes and self._keeps_data:
             phases = list(find_causes(self.faults.names, is_simulated=self.test.environment.is_simulated))
             if unreached := self._states.describe_unreached(phases, has_followers=self.plan.nodes > 1):
                 sentences.append(unreached)
@@ -353,8 +365,9 @@ class Swarm:
             sentences.append("Not tested: crash points, because the servers fail when they are traced.")
         sentences += describe_missing_kinds(self.test)
         if self.faults.ignores_promises:
+            subject = "The system" if self._setups.durable_test is None else "With more than one node, the system"
             sentences.append(
-                "The system promises nothing under faults, so lost writes and stale reads are no findings."
+                f"{subject} promises nothing under faults, so lost writes and stale reads are no findings."
             )
         elif unpromised := self._list_unpromised():
             sentences.append(f"Seldom drawn, because nothing is promised under them: {', '.join(unpromised)}.")

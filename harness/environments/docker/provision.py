@@ -28,7 +28,12 @@ from splitbrain.harness.environments.docker.containers import (
 )
 from splitbrain.harness.environments.docker.control import Control, Remote
 from splitbrain.harness.environments.docker.disks import DockerDisks
-from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
+from splitbrain.harness.environments.docker.engine import (
+    CONNECTIONS_MAX,
+    ENGINE_ERRORS,
+    find_concurrency_limit,
+    format_error,
+)
 from splitbrain.harness.environments.docker.loopback import Endpoint
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node import DockerNode, RunContext
@@ -40,12 +45,15 @@ from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import Volume, plan_volumes, thaw_disks
 from splitbrain.harness.environments.ledger import Ledger
 from splitbrain.harness.environments.supervised import start_nodes
-from splitbrain.harness.environments.traced_files import TracedFiles
+from splitbrain.harness.environments.traced_files import RemoteTracedFiles
 from splitbrain.harness.interfaces.product_protocol import Image
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Clocks
 from splitbrain.harness.interfaces.system import System
 
 START_CAPTURE: Final = 'setsid "$@" </dev/null >/dev/null 2>&1 &'
+TRACER_WAIT_S: Final = 4.0
+SHORT_TRACER_WAIT_S: Final = 0.5
+"""How long a question to a tracer waits. It takes a thread, and an engine behind SSH has only a few."""
 
 
 class Provision:
@@ -128,7 +136,9 @@ class Provision:
         cluster.disks = DockerDisks(control, self._nodes, disks, self._threads, ask_tracer)
         cluster.upgrade_image = upgrade_image
         if self._is_traced:
-            cluster.files = TracedFiles(self._ask_tracer)
+            has_spare_threads = find_concurrency_limit() == CONNECTIONS_MAX
+            wait_s = TRACER_WAIT_S if has_spare_threads else SHORT_TRACER_WAIT_S
+            cluster.files = RemoteTracedFiles(self._ask_tracer, wait_s)
         return cluster
 
     async def try_node(self, node_image: str) -> bool:

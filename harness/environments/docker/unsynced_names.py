@@ -14,7 +14,8 @@ or how.
 Limits, all on the kind side:
 - The changes of one folder are kept in their order, and none older than AGE_S_MAX is undone.
 - A state that lasted less than POLL_S may be missed.
-- A move between folders and the removal of a folder are not undone, nor is anything before them in that folder.
+- A move between folders and the removal of a folder are not undone, nor is anything before them in that folder. But
+  a file that was made in one folder and moved to another may be gone, if neither has been synced since it was made.
 """
 
 from __future__ import annotations
@@ -160,9 +161,10 @@ def _path_of(descriptor: int) -> Path:
 
 @dataclass
 class Listing:
-    """A state of a folder, and when it was last seen, on the monotonic clock."""
+    """A state of a folder, and when it was first and last seen, on the monotonic clock."""
 
     names: Names
+    first_seen_s: float
     seen_s: float
 
 
@@ -216,7 +218,7 @@ class Folders:
             if len(listings) < 2 or os.fstat(self._held[folder]).st_nlink == 0:
                 continue
             now = listings[-1].names
-            states = [listing.names for listing in listings if self._can_restore(folder, now, listing.names)]
+            states = [listing.names for listing in listings if self._can_restore(folder, now, listing)]
             state = states[0] if generator.random() < OLDEST_SHARE else generator.choice(states)
             if state != now and self._restore(folder, now, state):
                 place = os.path.relpath(_path_of(self._held[folder]).readlink(), self._top.resolve())
@@ -238,9 +240,11 @@ class Folders:
             self._homes.setdefault(inode, set()).add(folder)
         if _read_names(descriptor) != names:  # the folder may never have been in that state
             return
+        now_s = time.monotonic()
         if listings and listings[-1].names == names:
-            listings.pop()
-        listings.append(Listing(names, time.monotonic()))
+            listings[-1].seen_s = now_s
+        else:
+            listings.append(Listing(names, first_seen_s=now_s, seen_s=now_s))
         if is_settled:
             self._listed_ns[folder] = changed_ns
 
@@ -277,9 +281,11 @@ class Folders:
                 for facts in (self._listings, self._listed_ns, self._homes):
                     facts.pop(inode, None)
 
-    def _can_restore(self, folder: int, now: Names, state: Names) -> bool:
+    def _can_restore(self, folder: int, now: Names, listing: Listing) -> bool:
         """Whether a folder can go back to a state without regard to the other folders."""
-        if any(self._has_moved(inode) for _, inode in now.items() ^ state.items()):
+        state = listing.names
+        moved = [inode for _, inode in now.items() ^ state.items() if self._has_moved(inode)]
+        if not all(self._was_never_durable(inode, folder, listing) for inode in moved):
             return False
         for inode in set(state.values()) - set(now.values()):
             status = os.fstat(self._held[inode])
@@ -287,6 +293,19 @@ class Folders:
             if status.st_nlink > 0 or not can_be_copied:
                 return False
         return True
+
+    def _was_never_durable(self, inode: int, folder: int, listing: Listing) -> bool:
+        """Whether a file came to a folder after this state of it, from one that had not made its name durable."""
+        sources = self._homes.get(inode, set()) - {folder}
+        is_folder = inode in self._listings
+        if is_folder or len(sources) != 1 or inode in listing.names.values():
+            return False
+        source_listings = self._listings.get(sources.pop())
+        if not source_listings:
+            return False
+        # The source has not been synced since its oldest listing. If that is old enough, the file did not exist then.
+        oldest = source_listings[0]
+        return inode not in oldest.names.values() and oldest.first_seen_s <= listing.seen_s
 
     def _has_moved(self, inode: int) -> bool:
         """Whether this, or anything in it, was seen in two folders."""

@@ -139,7 +139,7 @@ class LocalNode(SupervisedNode):
     def ask_tracer(self, verb: str, question: bytes) -> str:
         """Carry out a verb of `file_calls.py`, without waiting."""
         try:
-            return file_calls.answer(verb, self._tracer_state, question, wait_s=0.0)
+            return file_calls.answer(verb, self._tracer_state, question)
         except (OSError, ValueError) as error:
             raise InfrastructureError(f"{self.name}: its file calls cannot be followed: {error}.") from error
 

@@ -3,6 +3,7 @@
     python3 file_calls.py run STATE DATA MASK PARENT COMMAND...    trace a command until it or the process PARENT ends
     python3 file_calls.py attach STATE DATA MASK PID...            trace what traced.c starts, in the background
     python3 file_calls.py watch STATE < points.json                arm these crash points; print where it is held
+    python3 file_calls.py wait STATE < seconds                     print where it is held, once it is or time is up
     python3 file_calls.py hold STATE                               hold the next sync; print whether a thread is held
     python3 file_calls.py count STATE                              print the calls since the last `count`
 
@@ -64,6 +65,7 @@ PATH = re.compile(r'(?:(\d+), )?"((?:\\x..)*)"')
 """A path in hex, and the descriptor of the folder that it is relative to."""
 NAMES_MAX = 200
 PAUSE_S = 0.002
+WAIT_PAUSE_S = 0.01
 ATTACH_S = 4.0
 HOLD_S = 2.0
 PR_SET_PDEATHSIG = 1
@@ -100,17 +102,24 @@ def lock_state(path: str) -> Iterator[dict[str, Any]]:
 # ── what the harness asks ────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def watch(path: str, points: dict[str, Any], wait_s: float) -> list[str]:
-    """Arm exactly these points, and release the others. Return `held` once it has an entry, or after `wait_s`."""
+def watch(path: str, points: dict[str, Any]) -> list[str]:
+    """Arm exactly these points, release the others, and return `held`."""
+    with lock_state(path) as state:
+        state["points"] = points
+        held = [point for point in state["held"] if point in points]
+        state["held"] = held
+    return held
+
+
+def wait_until_held(path: str, wait_s: float) -> list[str]:
+    """Return `held` once it has an entry, or after `wait_s`. This changes nothing, so its caller may give up on it."""
     deadline_s = time.monotonic() + wait_s
     while True:
         with lock_state(path) as state:
-            state["points"] = points
-            held = [point for point in state["held"] if point in points]
-            state["held"] = held
+            held: list[str] = state["held"]
         if held or time.monotonic() >= deadline_s:
             return held
-        time.sleep(2 * PAUSE_S)
+        time.sleep(WAIT_PAUSE_S)
 
 
 def hold_next_sync(path: str) -> bool:
@@ -359,10 +368,12 @@ def attach(state: str, data: str, mask: str, *pids: str) -> None:
     sys.exit(f"strace did not attach to the server in {ATTACH_S:g} s")
 
 
-def answer(verb: str, state: str, question: bytes, wait_s: float) -> str:
-    """Carry out `watch`, `hold` or `count`, with JSON as input and output."""
+def answer(verb: str, state: str, question: bytes) -> str:
+    """Carry out `watch`, `wait`, `hold` or `count`, with JSON as input and output."""
     if verb == "watch":
-        return json.dumps(watch(state, json.loads(question), wait_s))
+        return json.dumps(watch(state, json.loads(question)))
+    if verb == "wait":
+        return json.dumps(wait_until_held(state, float(question)))
     if verb == "hold":
         return json.dumps(hold_next_sync(state))
     return json.dumps(take_counts(state))
@@ -375,7 +386,7 @@ def main(verb: str, state: str, *arguments: str) -> None:
     elif verb == "attach":
         attach(state, *arguments)
     else:
-        sys.stdout.write(answer(verb, state, sys.stdin.buffer.read(), wait_s=0.5))
+        sys.stdout.write(answer(verb, state, sys.stdin.buffer.read()))
 
 
 if __name__ == "__main__":

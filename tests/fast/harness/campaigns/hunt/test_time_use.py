@@ -84,10 +84,10 @@ def test_the_summary_has_the_faults_a_minute_and_the_largest_share_first(now_s, 
 @pytest.mark.parametrize(
     ("fields", "executor", "expected"),
     [
-        (own_server("db {data}"), None, JobRange(least=2, most=4)),
+        (own_server("db {data}"), None, JobRange(least=2, most=6)),
         (own_server("db"), None, None),  # two clusters would use the same files
         (own_server("db {data}"), "dask://scheduler:8786", None),
-        ({"system": "etcd"}, None, JobRange(least=1, most=4)),
+        ({"system": "etcd"}, None, JobRange(least=1, most=6)),
         ({"nodes": 3}, None, None),
     ],
 )

@@ -174,6 +174,22 @@ def test_a_file_that_moved_between_folders_is_neither_lost_nor_doubled(volume: V
     assert list(undo_all(volume, change).values()).count("old a/renamed") == 1
 
 
+@pytest.mark.parametrize(("synced", "is_kept"), [("", False), ("a", True), ("b", True)])
+def test_a_new_file_that_was_moved_is_lost_only_if_neither_folder_was_synced(
+    volume: Volume, synced: str, is_kept: bool
+) -> None:
+    data = volume.folder / DATA
+    make_tree(data)
+
+    def change() -> None:
+        save(data / "a/draft", "the draft")
+        (data / "a/draft").rename(data / "b/final")
+        if synced:
+            sync(data / synced)
+
+    assert ("the draft" in undo_all(volume, change).values()) == is_kept
+
+
 def test_a_power_failure_tears_only_what_was_not_synced(volume: Volume, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(torn_writes, "TORN_SHARE", 1.0)
     data = volume.folder / DATA

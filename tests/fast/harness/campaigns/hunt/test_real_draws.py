@@ -1,0 +1,47 @@
+"""A hunt on real nodes has few rounds, so it draws some combinations on purpose."""
+
+from splitbrain.harness.campaigns.hunt.rounds import RoundFacts
+from splitbrain.harness.campaigns.hunt.swarm import Swarm
+from splitbrain.harness.runs.promises import find_promised
+from splitbrain.harness.runs.resolve import resolve
+
+
+def draw_plans(fields, rounds):
+    swarm = Swarm(fields)
+    plans = []
+    for seed in range(1, rounds + 1):
+        plan, draw = swarm.draw(seed, 20.0)
+        swarm.learn(plan, draw, RoundFacts(operations=1, happened=frozenset(draw.faults)), is_decided=True)
+        plans.append(plan)
+    return plans
+
+
+def test_the_first_transactions_race_on_fresh_keys_under_the_strongest_promises():
+    plans = [plan for plan in draw_plans({"system": "postgres"}, 8) if plan.workload == "txn"]
+    options = plans[0].options
+    assert (options["ops-per-key"], options["slow_request_ms"], options["isolation"]) == (6, 20, "serializable")
+    assert plans[0].rate > resolve({"system": "postgres"}).plan.rate
+
+
+def test_a_race_leaves_the_options_of_the_user_alone():
+    plans = draw_plans({"system": "postgres", "workload": "txn", "options": {"ops-per-key": 50}}, 3)
+    assert {plan.options["ops-per-key"] for plan in plans} == {50}
+
+
+def test_some_rounds_begin_with_a_crash_of_all_nodes():
+    fields = {"system": "etcd", "nemesis": ("partition", "kill", "pause"), "nodes": 3}
+    openings = [plan.faults[0].episode for plan in draw_plans(fields, 10)]
+    assert 3 <= openings.count("kill-all#1") < 10
+
+
+def test_redis_promises_durability_only_on_one_node_and_is_killed_as_a_whole_only_there():
+    def promised(nodes, fsync, kind):
+        test = resolve({"system": "redis", "nodes": nodes, "nemesis": (), "options": {"fsync": fsync}})
+        return find_promised(test, [kind])
+
+    assert "durability" in promised(1, "always", "power")
+    assert not promised(1, "everysec", "kill")
+    assert not promised(3, "always", "power")
+    plans = draw_plans({"system": "redis"}, 8)
+    killed = [plan for plan in plans if any(fault.episode.startswith("kill-all") for fault in plan.faults)]
+    assert {(plan.nodes, plan.options["fsync"]) for plan in killed} == {(1, "always")}
