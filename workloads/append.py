@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from splitbrain.checkers.datatypes import AppendOnly
 from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.workloads import messages
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 
 WORKLOAD = ObjectWorkload(
     name="append",
     summary="appends to lists and reads of whole lists; judged for lost, duplicated or reordered elements",
     model="list",
+    examples=messages.LIST,
     change="append",
     options=object_options("key", ops_per_key=200, reads=Option("reads", 0.4, "share of reads")),
     create_checkers=lambda: (AppendOnly(),),

@@ -9,12 +9,14 @@ from __future__ import annotations
 
 from splitbrain.checkers.datatypes import LinearizableCounter
 from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.workloads import messages
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 
 WORKLOAD = ObjectWorkload(
     name="counter",
     summary="increments and reads of counters; judged for lost and repeated increments",
     model="counter",
+    examples=messages.COUNTER,
     change="increment",
     value=1,
     options=object_options("counter", ops_per_key=400, reads=Option("reads", 0.3, "share of reads")),

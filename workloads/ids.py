@@ -17,6 +17,7 @@ from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads import messages
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import once_per_node
 
@@ -28,6 +29,7 @@ class IdsWorkload(Workload):
     """Generates ids by incrementing a counter."""
 
     name: str = "ids"
+    examples = messages.IDS
     summary: str = "ids from a counter; judged for ids that were given out twice"
     operations: frozenset[str] = frozenset({"increment"})
     options: tuple[Option, ...] = ()

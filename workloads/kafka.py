@@ -23,6 +23,7 @@ from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import LARGE_VALUE, SLOW_REQUEST
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Random
+from splitbrain.workloads import messages
 from splitbrain.workloads.data import (
     SLOW_CONSUMERS,
     SLOW_MS,
@@ -137,6 +138,7 @@ class KafkaWorkload(Workload):
     """Producers and consumers of four logs."""
 
     name: str = "kafka"
+    examples = messages.LOGS
     summary: str = "sends to logs, and polls; judged for messages that are lost, repeated or reordered"
     operations: frozenset[str] = frozenset(
         {"send", "txn", "poll", "assign", "subscribe", "drain", "commit", "committed"}

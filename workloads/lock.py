@@ -20,6 +20,7 @@ from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads import messages
 from splitbrain.workloads.keys import list_keys
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import once_per_node
@@ -120,6 +121,7 @@ class LockWorkload(Workload):
     """Acquires and releases locks with fencing tokens."""
 
     name: str = "lock"
+    examples = messages.LOCK
     summary: str = "locks acquired and released with fencing tokens; judged for one holder at a time"
     operations: frozenset[str] = frozenset({"acquire", "release"})
     options: tuple[Option, ...] = (

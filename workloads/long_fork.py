@@ -16,6 +16,7 @@ from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads import messages
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import ask_every_node
 
@@ -63,6 +64,7 @@ class LongForkWorkload(Workload):
     """Writes each key of a group once, while reading the whole group."""
 
     name: str = "long-fork"
+    examples = messages.WRITES_IN_TRANSACTIONS
     is_audited = True
     summary: str = "writes to groups of keys and reads of a group; judged for reads that see writes in opposite orders"
     operations: frozenset[str] = frozenset({"txn"})

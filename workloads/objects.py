@@ -12,6 +12,7 @@ from splitbrain.harness.history.functions import READ_ONLY
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.products.client_examples import Example
 from splitbrain.workloads.keys import RotatingKeys, list_reads
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import ask_every_node
@@ -87,6 +88,7 @@ class ObjectWorkload(Workload):
     read: str = "read"
     value: int | None = None
     has_impatient_clients: bool = False
+    examples: Sequence[Example] = ()
 
     @property
     def operations(self) -> frozenset[str]:  # type: ignore[override]  # nobody assigns it

@@ -21,6 +21,7 @@ from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads import messages
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import READ_BACK_S
 
@@ -63,6 +64,7 @@ class PodNetworksWorkload(Workload):
     """Treats the pod network of each new Node as an ID that must be unique."""
 
     name: str = "pod-networks"
+    examples = messages.POD_NETWORKS
     summary: str = "new Nodes of Kubernetes; judged for pod networks that were given out twice"
     operations: frozenset[str] = frozenset({GENERATE})
     options: tuple[Option, ...] = ()

@@ -13,6 +13,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Client, Option
 from splitbrain.harness.interfaces.system import LARGE_VALUE
 from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.products.client_examples import Example
 from splitbrain.harness.products.padding import PaddedValues, Padding
 from splitbrain.workloads.data import VALUE_BYTES
 from splitbrain.workloads.read_back import Question
@@ -34,6 +35,7 @@ class Workload:
         option_needs: By option, an operation without which only its default has effect. If a plan sets the option,
             this is one more optional operation.
         repeating_options: The options that make it write a value twice. Hunts spare checkers that need unique writes.
+        examples: Its messages, with the right answers. They document it, and client programs are checked with them.
         left_out: The optional operations that its generators must not send; set by `without`.
         options: Its command-line options.
         varies: The values that `splitbrain hunt` tries for some of these options, by name; the most usual first.
@@ -54,6 +56,7 @@ class Workload:
     optional_operations: frozenset[str] = frozenset()
     option_needs: Mapping[str, str] = MappingProxyType({})
     repeating_options: frozenset[str] = frozenset()
+    examples: Sequence[Example] = ()
     left_out: frozenset[str] = frozenset()
     sets_pace: bool = False
     hops: bool = False

@@ -20,6 +20,7 @@ from splitbrain.harness.history.op import Op, encode_canonical
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.verdicts.guarantees import AT_LEAST_ONCE
+from splitbrain.workloads import messages
 from splitbrain.workloads.keys import list_keys
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 from splitbrain.workloads.read_back import once_per_node
@@ -150,6 +151,7 @@ WORKLOAD = QueueWorkload(
     name="queue",
     summary="enqueues and dequeues; judged for lost, duplicated, invented or reordered elements",
     model="queue",
+    examples=messages.QUEUE,
     change="enqueue",
     read="dequeue",
     options=object_options(

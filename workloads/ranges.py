@@ -18,6 +18,7 @@ from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import SLOW_REQUEST
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Random
+from splitbrain.workloads import messages
 from splitbrain.workloads.data import SLOW_MS, SLOW_TIMES_MS
 from splitbrain.workloads.txn import TxnWorkload
 
@@ -65,6 +66,7 @@ class RangesWorkload(TxnWorkload):
     """Has the header, the final reads and the checkers of the workload txn."""
 
     name: str = "ranges"
+    examples = messages.RANGES
     summary: str = "transactions that read ranges and predicates, insert and delete; finds phantoms"
     reads_ranges: bool = True
     options: tuple[Option, ...] = (

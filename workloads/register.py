@@ -31,6 +31,7 @@ from splitbrain.harness.interfaces.protocols import Client, Option
 from splitbrain.harness.interfaces.system import LARGE_VALUE, SLOW_REQUEST
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.deletes import NullDeletes
+from splitbrain.workloads import messages
 from splitbrain.workloads.data import SLOW_MS, SLOW_TIMES_MS, VALUE_BYTES, VALUE_SIZES
 from splitbrain.workloads.keys import RotatingKeys, list_reads
 from splitbrain.workloads.protocol import Workload
@@ -196,6 +197,7 @@ class RegisterWorkload(Workload):
     """Reads, writes and compare-and-sets on rotating keys."""
 
     name: str = "register"
+    examples = messages.REGISTER
     is_audited = True
     summary: str = "reads, writes and compare-and-sets on independent registers; judged for linearizability"
     operations: frozenset[str] = frozenset({"read", "write", "cas"})

@@ -28,6 +28,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import LARGE_VALUE
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads import messages
 from splitbrain.workloads.data import VALUE_BYTES, VALUE_SIZES
 from splitbrain.workloads.keys import RotatingKeys, list_reads
 from splitbrain.workloads.protocol import Workload
@@ -123,6 +124,7 @@ class SessionWorkload(Workload):
     """Sessions that write a key and read it back from other nodes."""
 
     name: str = "session"
+    examples = messages.READ_AND_WRITE
     sets_pace: bool = True
     hops: bool = True
     is_audited = True

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from splitbrain.checkers.datatypes import SetFull
 from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.workloads import messages
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 
 WORKLOAD = ObjectWorkload(
     name="set",
     summary="adds to sets and reads of whole sets; judged for lost elements and stale reads",
     model="set",
+    examples=messages.SET,
     change="add",
     options=object_options("key", ops_per_key=200, reads=Option("reads", 0.4, "share of reads")),
     create_checkers=lambda: (SetFull(),),

@@ -14,6 +14,7 @@ from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads import messages
 from splitbrain.workloads.keys import RotatingKeys
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 from splitbrain.workloads.read_back import ask_every_node
@@ -64,6 +65,7 @@ WORKLOAD = SetRemoveWorkload(
     name="set-remove",
     summary="adds, removes and lookups of elements of sets; judged for linearizability",
     model="set",
+    examples=messages.SET_REMOVE,
     change="add",
     options=object_options("key", ops_per_key=200, reads=Option("reads", 0.5, "share of lookups")),
     create_checkers=lambda: (Linearizability("set"),),

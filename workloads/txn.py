@@ -25,6 +25,7 @@ from splitbrain.harness.history.scans import WRITES
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import SLOW_REQUEST
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads import messages
 from splitbrain.workloads.data import SLOW_MS, SLOW_TIMES_MS
 from splitbrain.workloads.keys import RotatingKeys, sort_naturally
 from splitbrain.workloads.protocol import Workload
@@ -95,6 +96,7 @@ class TxnWorkload(Workload):
     """Transactions on rotating keys, judged by the plan's isolation level."""
 
     name: str = "txn"
+    examples = messages.APPENDS_IN_TRANSACTIONS
     is_audited = True
     summary: str = "transactions of reads and appends on several lists; judged by an isolation level"
     operations: frozenset[str] = frozenset({"txn"})

@@ -24,6 +24,7 @@ from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import LARGE_VALUE
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Random
+from splitbrain.workloads import messages
 from splitbrain.workloads.data import (
     SLOW_CONSUMERS,
     VALUE_BYTES,
@@ -247,6 +248,7 @@ class WatchWorkload(Workload):
     """Writes and watch streams on ten keys."""
 
     name: str = "watch"
+    examples = messages.WATCH
     summary: str = "writes, and streams that watch them; judged for events that are lost, repeated or reordered"
     operations: frozenset[str] = frozenset({"put", "delete", "txn", "compact", "watch", "events"})
     optional_operations: frozenset[str] = frozenset({"delete", "txn", "compact"})

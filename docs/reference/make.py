@@ -207,6 +207,9 @@ def describe_workloads() -> Blocks:
     yield (
         "A workload says what the clients do. `--workload NAME` chooses one, and [Systems](systems.md) says which ones"
         " each system can run. [Histories](histories.md) defines the operations."
+        " The examples show what a [client program](client-protocol.md) gets (→) and answers (←), without the fields"
+        " `id` and `timeout_ms`. Each begins with a new key."
+        " `splitbrain init --client client.py --workload NAME` writes a starter with them."
     )
     for name in registry.names("workloads"):
         workload = registry.load("workloads", name)
@@ -217,6 +220,10 @@ def describe_workloads() -> Blocks:
             operations += f" A system may lack {format_names(sorted(workload.optional_operations))}."
         yield operations
         yield from _describe_options(workload.options)
+        for example in workload.examples:
+            yield example.rule
+            lines = [f"    → {each.format_request()}\n    ← {each.format_answer()}" for each in example.exchanges]
+            yield "\n".join(lines)
 
 
 def describe_environments() -> Blocks:

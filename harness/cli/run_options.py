@@ -22,7 +22,7 @@ from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.upgrades import UPGRADE_TO
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import THRESHOLDS, format_flag
-from splitbrain.harness.products.client_programs import CLIENT
+from splitbrain.harness.products.client_programs import CHECK_CLIENT, CLIENT
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.runs.default_faults import names_faults
 from splitbrain.harness.runs.repeat_command import format_value
@@ -222,7 +222,7 @@ def _apply_defaults(options: Sequence[Option], defaults: Plan) -> list[Option]:
 def _add_own_server(parser: Parser) -> None:
     """Add the options of the system `own` if another system is chosen: the help lists them, but they are refused."""
     group = parser.add_argument_group("your own server, in any language (docs/how-to/test-your-system.md)")
-    for option in (CLIENT, *OwnServer.options):
+    for option in (CLIENT, CHECK_CLIENT, *OwnServer.options):
         if parser.find_option(format_flag(option.name)) is None:
             metavar = type(option.default).__name__.upper()
             group.add_argument(format_flag(option.name), action=_NeedsOwnServer, metavar=metavar, help=option.help)
@@ -281,17 +281,22 @@ def _format_epilog() -> str:
 
 
 def print_short_help(parser: Parser, selection: Selection) -> None:
-    """Print the examples, the common options, and as many options of the system as fit into `HELP_LINES`."""
+    """Print the examples, the common options, and as many options of the system as fit into `HELP_LINES`.
+
+    The options of the user's own server are how one describes it, so all of them are shown.
+    """
+    is_own = isinstance(selection.system, OwnServer)
     lines = [f"usage: {USAGE}", "", *EXAMPLES.splitlines()]
     for title, options in COMMON.items():
         lines += ["", f"{title}:"]
         for option in options:
-            lines += _format_option(parser, option, is_own=isinstance(selection.system, OwnServer))
+            lines += _format_option(parser, option, is_own=is_own)
 
     footer = [""]
     if selection.environment_options:
         names = ", ".join(format_flag(option.name) for option in selection.environment_options)
-        footer += textwrap.wrap(f"options of {selection.plan.on}: {names}", WIDTH, break_on_hyphens=False, max_lines=2)
+        text = f"options of {selection.plan.on}: {names}"
+        footer += textwrap.wrap(text, WIDTH, break_on_hyphens=False, max_lines=None if is_own else 2)
     footer.append("--help-all shows all options, such as --store.")
 
     system_flags = [format_flag(option.name) for option in selection.system_options]
@@ -301,7 +306,7 @@ def print_short_help(parser: Parser, selection: Selection) -> None:
     for position, option in enumerate(system_flags):
         rows = _format_option(parser, option)
         remaining = system_flags[position:]
-        is_full = len(lines) + len(rows) + len(footer) >= HELP_LINES
+        is_full = not is_own and len(lines) + len(rows) + len(footer) >= HELP_LINES
         # A few lines more are better than hiding the last two options.
         if is_full and len(remaining) > 2:
             rest = f"and {len(remaining)} more: {', '.join(remaining)}"
@@ -318,7 +323,7 @@ def _format_option(parser: Parser, option: str, *, is_own: bool = False) -> list
     label = ", ".join(action.option_strings)
     text = (action.help or "").replace("%%", "%")
     if option in _OWN_SERVER_HELP:
-        label += " CMD"
+        label += " URL|CMD" if option == "--client" else " CMD"
         if not is_own:
             text = _OWN_SERVER_HELP[option]
     elif action.choices and len(f"  {label} {'|'.join(action.choices)}") > WIDTH:
@@ -339,6 +344,6 @@ def _format_option(parser: Parser, option: str, *, is_own: bool = False) -> list
 
 _OWN_SERVER_HELP: Final = {
     "--server": "starts a node of your own server; see `run own --help`. Fills in {node} {host} {port} {peers} {data}",
-    "--client": "your client, in any language (docs/how-to/test-your-system.md)",
+    "--client": "a URL such as redis://{host}:{port}, or your program",
 }
 """What the short help says about the options for the user's own server."""

@@ -254,6 +254,9 @@ class System:
         """
         return False
 
+    async def check_clients(self, cluster: Cluster, options: Mapping[str, Any]) -> None:
+        """Raise `PlanError` if the user's clients break the rules. Called once, just before the history begins."""
+
     async def close_clients(self) -> None:
         """Stop whatever closed clients have left running. Called once, after the last operation."""
 

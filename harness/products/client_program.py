@@ -95,8 +95,10 @@ class ClientProgram(asyncio.SubprocessProtocol):
         _, program = await asyncio.get_running_loop().subprocess_exec(cls, "sh", "-c", command, start_new_session=True)
         return program
 
-    async def ask(self, timeout_s: float, **fields: Any) -> ProgramAnswer:
+    async def ask(self, timeout_s: float, extra_s: float = 0.0, /, **fields: Any) -> ProgramAnswer:
         """Send one request and return its answer. Fields that are None are left out.
+
+        It waits `extra_s` longer than it tells the program.
 
         Raises:
             NoAnswerError: The program exited or timed out. A late answer may still come; see `wait_until_idle`.
@@ -108,7 +110,7 @@ class ClientProgram(asyncio.SubprocessProtocol):
         request = {"id": self._request_id, **fields, "timeout_ms": round(timeout_s * TIMEOUT_SHARE * 1000)}
         line = msgspec.json.encode({name: value for name, value in request.items() if value is not None})
         self._stdin.write(line + b"\n")
-        if await self._wait_for_answer(timeout_s):
+        if await self._wait_for_answer(timeout_s + extra_s):
             return self._answer.result()
         if self.exited.done():
             raise NoAnswerError(self.describe_exit())

@@ -10,25 +10,49 @@ program serves its worker; there are at most `PROGRAMS_PER_WORKER` times as many
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import copy
+import itertools
 import re
 from collections import Counter
-from collections.abc import Coroutine, Mapping
+from collections.abc import Coroutine, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, Protocol
 
 from splitbrain.harness.base.errors import PlanError, SetupError
-from splitbrain.harness.history.answers import MALFORMED
+from splitbrain.harness.history.answers import MALFORMED, AnswerCheck
+from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Cluster, Option
 from splitbrain.harness.interfaces.system import VALUE_BYTES_MAX, System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.choices import insert_values
-from splitbrain.harness.products.client_program import LOG, ClientProgram, NoAnswerError, complete, lacks_result
+from splitbrain.harness.products.client_check import ClientCheck
+from splitbrain.harness.products.client_examples import Example
+from splitbrain.harness.products.client_program import (
+    GRACE_S,
+    LOG,
+    ClientProgram,
+    NoAnswerError,
+    complete,
+    lacks_result,
+)
 
 CLIENT: Final = Option(
     name="client", default="", help='a URL such as redis://{host}:{port}, or a program such as "python3 client.py"'
 )
+CHECK_CLIENT: Final = Option(
+    name="check_client",
+    default=True,
+    help="whether a client program is checked against the rules before the run",
+    is_implicit=True,
+)
+CHECK_S: Final = 45.0
+"""After this time, the run goes on without the rest of the check."""
+FIRST_CHECKING_PROCESS: Final = 2_000_000
+FRESH_READS: Final = frozenset({"linearizability", "read-your-writes", "strict-serializable"})
+"""The promises under which a client must see its own write."""
 OPEN_S: Final = 30.0
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that it can quote the program's stderr."""
@@ -42,7 +66,7 @@ OWN_OPTIONS: Final = ("deadline_s", "hops")
 
 
 class UnsupportedWorkloadError(PlanError):
-    """The client program does not offer an operation of the workload. This shows only once the run has started."""
+    """The client program lacks an operation of the workload, or gets one wrong. This shows only during the run."""
 
 
 class NamesOperations(Protocol):
@@ -54,6 +78,16 @@ class NamesOperations(Protocol):
 
     def find_needed(self, plan: Plan) -> frozenset[str]:
         """The operations that clients must understand."""
+
+    def find_optional(self, plan: Plan) -> frozenset[str]:
+        """The operations that it sends if clients have them."""
+
+    @property
+    def examples(self) -> Sequence[Example]:
+        """Its messages, with the right answers."""
+
+    def header(self, plan: Plan) -> Header:
+        """Says what the operations mean."""
 
 
 class ClientPrograms:
@@ -311,6 +345,79 @@ class ProgramClient:
             self._programs.give_back(opening.result())
 
 
+class _CheckedSession:
+    """A session of a program for `ClientCheck`. Its failures are not the run's, so they are not counted."""
+
+    def __init__(self, programs: ClientPrograms, request: dict[str, Any]) -> None:
+        self._programs = programs
+        self._request = request
+        self._program: ClientProgram | None = None
+
+    async def invoke(self, op: Op, timeout_s: float) -> Op:
+        try:
+            self._program = self._program or await self._programs.open(self._request)
+            answer = await self._program.ask(timeout_s, GRACE_S, f=op.f, key=op.key, value=op.value)
+        except (SetupError, NoAnswerError) as error:
+            await self.aclose()
+            return op.info(f"timeout: {error}")
+        if answer.type == "info":  # as in a run, the program gets `open` again
+            await self.aclose()
+            self._request = self._request | {"process": self._request["process"] + 1}
+        if lacks_result(op, answer):
+            return op.info(f'{MALFORMED}"ok" to {op.f} needs a value')
+        return complete(op, answer, self._request["node"])
+
+    async def aclose(self) -> None:
+        if self._program is not None:
+            self._programs.give_back(self._program)
+        self._program = None
+
+
+async def check_program(
+    programs: ClientPrograms, plan: Plan, workload: NamesOperations, cluster: Cluster, options: Mapping[str, Any]
+) -> None:
+    """Check the program with those examples of the workload whose operations this run sends.
+
+    Raises:
+        UnsupportedWorkloadError: It has mistakes. The message lists them.
+    """
+    sent = workload.find_needed(plan) | (workload.find_optional(plan) & (programs.offered or frozenset()))
+    examples = [example for example in workload.examples if example.is_sent and example.operations <= sent]
+    examples = [example for example in examples if not plan.options.get(example.unless)]
+    if not examples or not plan.options.get(CHECK_CLIENT.name, True):
+        return
+    # A program that has had the proxy's addresses might keep them. So it is one of its own, which serves no worker.
+    disturbed = ClientPrograms(plan, workload)
+    processes = itertools.count(FIRST_CHECKING_PROCESS, step=10)
+
+    def open_session(addressed: Cluster, node: str) -> _CheckedSession:
+        pool = programs if addressed is cluster else disturbed
+        return _CheckedSession(pool, _open_request(addressed, options, next(processes), node))
+
+    promised = {*plan.promises, *plan.checkers, plan.level} - {""}
+    check = ClientCheck(
+        cluster,
+        plan.called_nodes(),
+        open_session,
+        AnswerCheck(workload.header(plan)),
+        may_lag_forever=bool(promised) and promised.isdisjoint(FRESH_READS),
+    )
+    mistakes = []
+    try:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(CHECK_S):
+                mistakes = await check.find_mistakes(examples)
+    finally:
+        await disturbed.close()
+    if mistakes:
+        listed = " ".join(f"({number}) {mistake}" for number, mistake in enumerate(mistakes, start=1))
+        raise UnsupportedWorkloadError(
+            f"The client program breaks the rules on a healthy system, so nothing was tested. {listed}"
+            " See docs/reference/client-protocol.md. If the program is right and your servers always answer like this,"
+            " add --check-client false, and the run will judge them."
+        )
+
+
 def with_client_programs(system: System, plan: Plan, workload: NamesOperations) -> System:
     """Return a copy of the system whose clients are programs.
 
@@ -342,6 +449,7 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
         reads_ranges=True,
         client=client,
         wait_ready=wait_ready,
+        check_clients=partial(check_program, programs, plan, workload),
         close_clients=programs.close,
         can_read_replicas=lambda: False,  # only the programs know where they keep a key
         can_digest_replicas=lambda: False,

@@ -252,6 +252,7 @@ class Controller:
             servers.write(self.run)
             return
 
+        await self.system.check_clients(cluster, self.settings)
         why_no_clocks = await self._skip_unreachable_clocks(cluster)
         if why_no_clocks:
             script = self._build_fault_script(Streams(self.plan.seed))  # the plan has changed

@@ -51,7 +51,7 @@ from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS, format_flag
 from splitbrain.harness.plan.plan import Fields, build_plan
 from splitbrain.harness.products.choices import draw_choices
-from splitbrain.harness.products.client_programs import CLIENT, with_client_programs
+from splitbrain.harness.products.client_programs import CHECK_CLIENT, CLIENT, with_client_programs
 from splitbrain.harness.products.client_urls import UrlClients, find_url_clients, is_url, with_url_clients
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.products.placeholders import refuse_in_client
@@ -276,7 +276,7 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
 
     system_options = tuple(system.options)
     if isinstance(system, OwnServer) or CLIENT.name in plan.options:
-        system_options = (*system_options, CLIENT)
+        system_options = (*system_options, CLIENT, CHECK_CLIENT)
     if url_clients := find_url_clients(plan.options):
         listed = {option.name for option in system_options}
         system_options = (*system_options, *(option for option in url_clients.options if option.name not in listed))

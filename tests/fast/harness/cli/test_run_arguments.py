@@ -15,6 +15,7 @@ from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.cli import main, plan_arguments, run, subject
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.local.environment import LocalEnvironment
+from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.runs.repeat_command import format_value, repeat_command
 from tests.support.any_machine import pretend_docker_works
 
@@ -179,6 +180,7 @@ def test_the_help_lists_the_placeholders_and_does_not_refer_to_itself(capsys: Ou
     own_help = " ".join(read_help(capsys, "own --help").split())
     assert "{node} {host} {port} {peers} {data}" in own_help
     assert "run own --help" not in own_help
+    assert all(option.help in own_help for option in OwnServer.options)
     assert "{node} {host} {port} {peers} {data}" in read_help(capsys, "--help")
 
 

@@ -148,6 +148,7 @@ def test_the_verdict_shows_the_message_of_a_crash(tmp_path: Path, capsys: pytest
     file = tmp_path / "client.py"
     file.write_text(PROGRAM.replace("    answer = ", f"    {crash}\n    answer = ", 1))
     load = ["--seed", "1", "--time-limit", "1", "--quiet-period", "0", "--op-timeout", "30", "-c", "1"]
+    load += ["--check-client", "false"]  # its reads return its process id
     main(["run", *NO_SERVER, *load, "--client", f"{sys.executable} -I -S {file}", "--store", str(tmp_path)])
     assert "code / TypeError`" in " ".join(capsys.readouterr().out.split())
 
