@@ -166,14 +166,13 @@ def format_target(nodes: Sequence[sb.Node], **settings: Any) -> str:
         login = {}
     else:
         login = {"user": SUPERUSER}
-    arguments: dict[str, Any] = {**login, **settings, **nodes[0].members.login}
+    hosts = ",".join(node.host for node in nodes)
+    ports = ",".join(str(node.ports["client"]) for node in nodes)
+    arguments: dict[str, Any] = {"host": hosts, **login, **settings, **nodes[0].members.login, "port": ports}
     if settings.get("target_session_attrs"):  # whatever a URL says, writes must find the primary
         arguments["target_session_attrs"] = settings["target_session_attrs"]
     return make_conninfo(
-        host=",".join(node.host for node in nodes),
-        port=",".join(str(node.ports["client"]) for node in nodes),
-        client_encoding="utf8",  # else a database in SQL_ASCII returns bytes
-        **arguments,
+        **arguments | {"client_encoding": "utf8"}  # else a database in SQL_ASCII returns bytes
     )
 
 

@@ -127,7 +127,7 @@ class RedisByUrl(UrlClients, sb.KeyValue):
     """
 
     ports = {"client": 6379}
-    known_parameters = ("ssl_ca_certs", "ssl_cert_reqs", "ssl_certfile", "ssl_keyfile")
+    known_parameters = ("ssl_ca_certs", "ssl_cert_reqs", "ssl_check_hostname", "ssl_certfile", "ssl_keyfile")
     options = (WAIT_REPLICAS,)
     operations = Redis.operations
     has_versions = False
@@ -144,13 +144,16 @@ class RedisByUrl(UrlClients, sb.KeyValue):
             raise PlanError(f"--client: the database of {self.url.scheme}:// is a number, not {self.url.path!r}.")
 
     def build_login(self) -> Mapping[str, Any]:
-        return {
+        login: dict[str, Any] = {
             "username": self.url.user or None,
             "password": self.url.password or None,
             "db": int(self.url.path or 0),
             "ssl": self.url.scheme in ("rediss", "valkeys"),
             **self.url.parameters,
         }
+        if "ssl_check_hostname" in login:
+            login["ssl_check_hostname"] = login["ssl_check_hostname"].lower() != "false"
+        return login
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
         """Find out whether the servers are in cluster mode, and see that they take a write."""

@@ -1,0 +1,122 @@
+"""`--client URL`: what a URL means for a plan, and which errors of Redis's cluster mode leave a write open."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from base64 import b64encode
+from unittest.mock import MagicMock
+
+import pytest
+from redis import exceptions
+
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import MissingDriverError, PlanError
+from splitbrain.harness.cli.plan_arguments import parse
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.products.client_urls import find_url_clients, parse_url
+from splitbrain.harness.runs.repeat_command import repeat_command
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.system_under_test import redis
+from splitbrain.system_under_test.by_url.etcd import rename_keys
+from splitbrain.system_under_test.by_url.sql import OwnTable
+from tests.support.clusters import ClusterAt
+
+CLUSTER = ClusterAt({"n1": ("10.0.0.1", 7000), "n2": ("10.0.0.2", 7000)})
+
+
+def test_a_url_has_a_login_from_variables_and_several_hosts(monkeypatch) -> None:
+    monkeypatch.setenv("SECRET", "a@b/c")
+    url = parse_url("mongodb://app:$SECRET@db1:1,[fd00::2]/shop?appName=me@work")
+    assert (url.user, url.password, url.path) == ("app", "a@b/c", "shop")
+    assert url.hosts == (("db1", "1"), ("fd00::2", ""))
+    assert url.parameters == {"appName": "me@work"}
+    assert "a@b/c" not in repr(url)
+
+
+@pytest.mark.parametrize(
+    ("url", "message"),
+    [
+        ("amqp://db", "no client for amqp://"),
+        ("redis://:hunter2@{hots}", r"redis://:\*\*\*@\{hots\} needs HOST"),
+        ("redis://:$NO_SUCH_VARIABLE@db", "is not set"),
+        ("redis://db/zero", "is a number"),
+        ("etcd://db?cacrt=x", "Did you mean 'cacert'"),
+    ],
+)
+def test_a_wrong_url_is_refused(url: str, message: str) -> None:
+    with pytest.raises(PlanError, match=message):
+        resolve({"options": {"client": url}})
+
+
+def test_a_missing_driver_names_the_extra(monkeypatch) -> None:
+    entry = MagicMock(**{"load.side_effect": ModuleNotFoundError(name="pymongo")})
+    monkeypatch.setattr(registry, "_entries", lambda _: {"mongodb": entry})
+    with pytest.raises(MissingDriverError, match=r"needs the driver pymongo.*products"):
+        find_url_clients({"client": "mongodb://db"})
+
+
+@pytest.mark.parametrize("scheme", ["postgresql", "mysql", "valkey", "mongodb", "etcd", "zookeeper", "nats", "kafka"])
+def test_a_fixed_host_is_a_running_cluster_whose_command_repeats_the_plan(scheme: str) -> None:
+    plan = parse(["--client", f"{scheme}://db1:1,db2:2", "--seed", "1"])[1].plan
+    assert (plan.on, plan.nodes, plan.options["addresses"]) == ("running", 2, "db1:1,db2:2")
+    assert parse(shlex.split(repeat_command(plan))[2:])[1].plan == plan
+
+
+@pytest.mark.parametrize(
+    ("scheme", "isolation", "level"),
+    [("postgresql", "repeatable-read", "snapshot-isolation"), ("mysql", "repeatable-read", "read-committed")],
+)
+def test_transactions_are_judged_by_the_level_that_they_ask_for(scheme: str, isolation: str, level: str) -> None:
+    options = {"client": f"{scheme}://db", "isolation": isolation}
+    assert resolve({"workload": "txn", "options": options}).plan.level == level
+
+
+@pytest.mark.parametrize(
+    ("hosts", "addresses"),
+    [
+        ("{host}", [("127.0.0.1", 1), ("127.0.0.1", 2)]),
+        ("{host}:7001", [("10.0.0.1", 7001), ("10.0.0.2", 7001)]),
+        ("balancer", [("balancer", 6379)] * 2),
+    ],
+)
+def test_clients_get_the_proxy_where_the_url_names_a_node(hosts: str, addresses: list) -> None:
+    clients = find_url_clients({"client": f"redis://{hosts}"})
+    clients.servers = CLUSTER
+    members = clients.members_of(ClusterAt({"n1": ("127.0.0.1", 1), "n2": ("127.0.0.1", 2)}))
+    assert [(node.host, node.ports["client"]) for node in members.nodes] == addresses
+
+
+@pytest.mark.parametrize(
+    ("error", "outcome", "commands_at_n2"),
+    [
+        (exceptions.MovedError("12 inside:7002"), "ok", ["set"]),
+        (exceptions.ResponseError("MOVED 12 inside:7002"), "ok", ["set"]),
+        (exceptions.AskError("12 inside:7002"), "ok", ["execute_command", "set"]),
+        (exceptions.ClusterDownError("The cluster is down"), "fail", []),
+        (exceptions.TryAgainError("Multiple keys request during rehashing of slot"), "fail", []),
+        (exceptions.ResponseError("ERR something new"), "info", []),
+        (exceptions.TimeoutError(), "info", []),
+    ],
+)
+def test_a_write_is_sent_again_only_after_a_redirection(monkeypatch, error, outcome, commands_at_n2) -> None:
+    servers = {"n1": MagicMock(**{"set.side_effect": error}), "n2": MagicMock()}
+    monkeypatch.setattr(redis, "dial", lambda node, *_: servers[node.name])
+    clients = find_url_clients({"client": "redis://{host}:{port}"})
+    clients.announced = {"inside:7002": "n2"}
+    clients.data_name = "ours"
+    client = clients.client(CLUSTER, "n1", {"wait_replicas": 0, "deadline_s": 600}, seed=0)
+    assert asyncio.run(client.invoke(Op(f="write", key="k", value=1))).type == outcome
+    servers["n1"].set.assert_called_once_with("ours:k", "1")
+    assert [name for name, _, _ in servers["n2"].method_calls] == commands_at_n2
+
+
+def test_statements_and_ranges_stay_within_the_data_of_the_run() -> None:
+    connection = MagicMock()
+    OwnTable(connection, "ours").execute("UPDATE splitbrain SET n = splitbrain.n", ["splitbrain"])
+    connection.execute.assert_called_once_with("UPDATE ours SET n = ours.n", ["splitbrain"])
+
+    def build_request(prefix: bytes) -> dict:
+        return {"compare": [{"key": b64encode(prefix + b"a").decode(), "range_end": b64encode(prefix + b"z").decode()}]}
+
+    assert rename_keys(build_request(b""), lambda key: b"ours/" + key) == build_request(b"ours/")
