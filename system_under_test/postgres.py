@@ -168,7 +168,7 @@ def format_target(nodes: Sequence[sb.Node], **settings: Any) -> str:
         login = {"user": SUPERUSER}
     hosts = ",".join(node.host for node in nodes)
     ports = ",".join(str(node.ports["client"]) for node in nodes)
-    arguments: dict[str, Any] = {"host": hosts, **login, **settings, **nodes[0].members.login, "port": ports}
+    arguments: dict[str, Any] = {"host": hosts, "port": ports, **login, **settings, **nodes[0].members.login}
     if settings.get("target_session_attrs"):  # whatever a URL says, writes must find the primary
         arguments["target_session_attrs"] = settings["target_session_attrs"]
     return make_conninfo(

@@ -29,7 +29,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.client_proxy import ClientProxy, Connection, Direction
-from splitbrain.harness.history.answers import MALFORMED, AnswerCheck
+from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.interfaces.protocols import Cluster
@@ -91,7 +91,7 @@ class ClientCheck:
 
     Args:
         open_caller: Opens a session with the addresses of a cluster, at one node.
-        answers: Knows the shapes of answers in the workload's model.
+        sanitize: Takes a request and its completion, and turns a malformed one into an `info`, as `AnswerCheck` does.
         may_lag_forever: Whether the system promises no fresh reads, so that even a long lag is no mistake.
     """
 
@@ -100,14 +100,14 @@ class ClientCheck:
         cluster: Cluster,
         nodes: Sequence[str],
         open_caller: Callable[[Cluster, str], Caller],
-        answers: AnswerCheck,
+        sanitize: Callable[[Op, Op], Op],
         *,
         may_lag_forever: bool,
     ) -> None:
         self._cluster = cluster
         self._nodes = list(nodes)  # the one that answered last comes first
         self._open_caller = open_caller
-        self._answers = answers
+        self._sanitize = sanitize
         self._may_lag_forever = may_lag_forever
         self._has_success = False
         self._has_lag = False
@@ -131,7 +131,7 @@ class ClientCheck:
             elif not self._has_success:
                 break
         if examples and self._has_success and (wrong := await self._lose_answers(examples[0])):
-            return [*mistakes.values(), _describe(wrong, examples[0])]
+            mistakes.setdefault((wrong.request.f, _describe_kind(wrong)), _describe(wrong, examples[0]))
         return list(mistakes.values())
 
     # ── on a healthy system ──────────────────────────────────────────────────────────────────────────────────────────
@@ -275,7 +275,7 @@ class ClientCheck:
     # ── helpers ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     async def _call(self, caller: Caller, request: Op) -> Op:
-        completion = self._answers.sanitize(request, await caller.invoke(request, REQUEST_S))
+        completion = self._sanitize(request, await caller.invoke(request, REQUEST_S))
         self._has_success |= completion.type == "ok"
         return completion
 
@@ -403,6 +403,6 @@ def _describe(wrong: Wrong, example: Example) -> str:
         return f"{wrong.rule} When the answer to {request} was lost, it tried again, and the write happened twice."
     earlier = example.exchanges[: example.exchanges.index(wrong.exchange)]
     before = f"After {' and '.join(exchange.format_request() for exchange in earlier)}" if earlier else "On a new key"
-    waited = f", even {LAG_S:g} s later" if wrong.may_be_lag else WRONG
+    waited = f", even {LAG_S:g} s later" if wrong.may_be_lag else ""
     right = wrong.exchange.format_answer()
     return f"{example.rule} {before}, it answered {request} with {answer}{waited}, and not with {right}."

@@ -394,12 +394,18 @@ async def check_program(
         pool = programs if addressed is cluster else disturbed
         return _CheckedSession(pool, _open_request(addressed, options, next(processes), node))
 
+    answers = AnswerCheck(workload.header(plan))
+
+    def sanitize(request: Op, completion: Op) -> Op:
+        is_in_model = request.f in workload.operations  # a register's delete is recorded as a write
+        return answers.sanitize(request, completion) if is_in_model else completion
+
     promised = {*plan.promises, *plan.checkers, plan.level} - {""}
     check = ClientCheck(
         cluster,
         plan.called_nodes(),
         open_session,
-        AnswerCheck(workload.header(plan)),
+        sanitize,
         may_lag_forever=bool(promised) and promised.isdisjoint(FRESH_READS),
     )
     mistakes = []

@@ -207,7 +207,7 @@ class UrlClients(System):
     def members_of(self, cluster: Cluster) -> Members:
         """Return the nodes, each with the address that the URL gives its clients."""
         servers = self.servers or cluster
-        nodes_by_address = {servers.address(node): node for node in servers.nodes}
+        nodes_by_address = {servers.address(node): node for node in servers.called}
         addresses = {}
         for node, address in self._fill_in_url(servers).items():
             if address in nodes_by_address:
@@ -275,7 +275,7 @@ class UrlClients(System):
     def _fill_in_url(self, servers: Cluster) -> dict[str, tuple[str, int]]:
         """Return the address that the URL names for each node. Several hosts are given to the nodes in turn."""
         addresses = {}
-        for index, node in enumerate(servers.nodes):
+        for index, node in enumerate(servers.called):
             own_host, own_port = servers.address(node)
             host, port = self.url.hosts[index % len(self.url.hosts)]
             if port.isdecimal():

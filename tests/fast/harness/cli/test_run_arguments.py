@@ -229,11 +229,11 @@ def test_a_duration_that_cannot_be_meant_for_a_fault_gets_a_hint(words: str, is_
 def test_the_help_is_short_and_states_the_defaults_that_a_dry_run_prints(system: str, capsys: Output) -> None:
     short = read_help(capsys, f"{system} --help")
     lines = short.splitlines()
-    assert len(lines) <= 54
+    assert len(lines) <= 54 or system == "own", "only the help for one's own server has all its options"
     assert max(map(len, lines)) <= 80
     assert lines[2] == "examples:"
     assert "\n  --server CMD " in short
-    assert "\n  --client CMD " in short
+    assert "\n  --client URL|CMD " in short
 
     words = "own --server s --client c --faults kill" if system == "own" else system
     plan = run_dry(capsys, words)
