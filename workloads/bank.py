@@ -22,6 +22,7 @@ from splitbrain.harness.history.functions import OPENING_BALANCE
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads import messages
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import ask_every_node
 
@@ -58,6 +59,7 @@ class BankWorkload(Workload):
     """Moves money between the accounts of one bank, while reading all of them."""
 
     name: str = "bank"
+    examples = messages.BANK
     summary: str = "transfers between accounts and reads of all balances; judged for a wrong total and for overdrafts"
     operations: frozenset[str] = frozenset({"transfer", "read"})
     options: tuple[Option, ...] = (ACCOUNTS,)

@@ -1,12 +1,13 @@
 """The messages of the built-in workloads, as examples with the right answers (`harness/products/client_examples.py`).
 
-Where the check sends them, a workload's first example is one write and one read that shows it.
+Where the check sends them, a workload's first example is one write and one read that shows it, if it has such a pair.
 """
 
 from __future__ import annotations
 
 from typing import Any, Final
 
+from splitbrain.harness.history.functions import OPENING_BALANCE
 from splitbrain.harness.products.client_examples import KEY, Example, Exchange
 
 
@@ -150,6 +151,18 @@ APPENDS_IN_TRANSACTIONS: Final = (
         'With --writes or --values, a step "w" replaces the value of a key.',
         transaction([["w", KEY, 41], ["r", KEY, None]], [["w", KEY, 41], ["r", KEY, 41]]),
         is_sent=False,
+    ),
+)
+BANK: Final = (
+    Example(
+        f"A read returns the balances of its accounts at one moment. A new account holds {OPENING_BALANCE}.",
+        Exchange("read", value=["a1", "a2"], answer={"a1": OPENING_BALANCE, "a2": OPENING_BALANCE}),
+    ),
+    Example(
+        "A transfer moves money in one transaction, and fails if it would overdraw. The key names the bank.",
+        Exchange("transfer", value={"from": "a1", "to": "a2", "amount": 7}),
+        Exchange("transfer", value={"from": "a1", "to": "a2", "amount": OPENING_BALANCE}, error="overdraft"),
+        is_sent=False,  # a program may keep only one bank
     ),
 )
 RANGES: Final = (

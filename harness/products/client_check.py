@@ -341,7 +341,10 @@ def _judge(exchange: Exchange, key: str, completion: Op) -> str:
     if exchange.may_vary:
         return RIGHT if type(completion.value) is type(exchange.answer) else WRONG
     right = [json.dumps(insert_key(value, key)) for value in (exchange.answer, *exchange.also)]
-    return RIGHT if json.dumps(completion.value) in right else WRONG
+    found = completion.value
+    if isinstance(found, dict) and isinstance(exchange.answer, dict):  # its order and further entries do no harm
+        found = {name: found.get(name) for name in exchange.answer}
+    return RIGHT if json.dumps(found) in right else WRONG
 
 
 def _list_numbers(value: Any, key: str) -> list[str]:

@@ -174,7 +174,9 @@ def test_the_starter_of_each_workload_runs_and_offers_its_operations(workload: s
     request = {"id": 1, "f": "open", "node": "n1", "addresses": {}}
     command = [sys.executable, "-I", "-S", "-c", format_starter(workload)]
     answer = json.loads(subprocess.run(command, input=json.dumps(request), capture_output=True, text=True).stdout)
-    assert set(answer["operations"]) == registry.load("workloads", workload).operations
+    declared = registry.load("workloads", workload)
+    assert set(answer["operations"]) == declared.operations
+    assert declared.operations <= {f for example in declared.examples for f in example.operations}
 
 
 def test_a_run_names_the_functions_of_a_starter_that_are_not_written(run, tmp_path: Path) -> None:
