@@ -52,7 +52,9 @@ class ClientFault:
     def choose_targets(self) -> Nodes:
         """A target that is left to chance is drawn from the nodes that clients call."""
         target = self._context.target
-        nodes = self._context.cluster.nodes
+        nodes = self._context.cluster.called
+        if self._context.plan.has_roles and target not in (*DRAWN_TARGETS, *nodes):
+            target = "all"  # a leader or a follower is behind the application, where no client is
         if target in DRAWN_TARGETS:
             nodes = tuple(node for node in nodes if node in self._proxy.called_nodes) or nodes
         targets = resolve(target, nodes, self.view.leader, self._random, self.view.roles)
