@@ -194,6 +194,9 @@ class UrlClients(System):
     def remove(self, cluster: Members) -> Any:
         """Remove what `prepare` and the clients have created. It may be a coroutine or a plain function."""
 
+    async def wait_until_served(self, cluster: Cluster, deadline_s: float) -> None:
+        """After the faults, wait for what an open port does not show. Raise `SetupError` at the deadline."""
+
     def find_level(self, options: Mapping[str, Any]) -> str:
         """Return the isolation level that transactions ask for with these options; "" is the strongest."""
         return ""
@@ -273,7 +276,7 @@ class UrlClients(System):
             await self.close_clients()
 
     def _fill_in_url(self, servers: Cluster) -> dict[str, tuple[str, int]]:
-        """Return the address that the URL names for each node. Several hosts are given to the nodes in turn."""
+        """Return the address that the URL names for each node that clients call. Several hosts take turns."""
         addresses = {}
         for index, node in enumerate(servers.called):
             own_host, own_port = servers.address(node)
@@ -329,6 +332,8 @@ def with_url_clients(system: System, clients: UrlClients, plan: Plan) -> System:
         await system.wait_ready(cluster, options, timeout_s)
         if clients.servers is None:
             await clients.begin_run(cluster, options, deadline_s)
+        else:
+            await clients.wait_until_served(cluster, deadline_s)
 
     async def close_clients() -> None:
         await clients.end_run(removes=outlives_run)

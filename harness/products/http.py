@@ -66,7 +66,7 @@ def request_json(http: HTTPConnectionPool, method: str, path: str, body: Any = N
     return response.status, _decode(response.data)
 
 
-def open_pool(host: str, port: int, timeout_s: float, certified_name: str = "") -> HTTPConnectionPool:
+def open_pool(host: str, port: int, timeout_s: float, certified_name: str | None = None) -> HTTPConnectionPool:
     """Like `open_http`, for an address. With `certified_name` it speaks HTTPS to a server of that name."""
     import urllib3
 

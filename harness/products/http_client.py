@@ -1,6 +1,4 @@
-"""The client of `--client http://{host}:{port}`. It sends the requests that the plan declares (`http_requests.py`).
-
-    system = with_http_client(system, plan, workload)
+"""The clients of `--client http://{host}:{port}`. They send the requests that the plan declares (`http_requests.py`).
 
 A request is sent once. A change is `fail` only if no connection was made, or if the plan says that its status means a
 refusal. Whatever else goes wrong leaves it `info`. Before the first operation, each request is tried on a key of its
@@ -10,30 +8,31 @@ own, because a mistake in the plan would otherwise look like a bug of the servic
 from __future__ import annotations
 
 import asyncio
+import base64
 import copy
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from functools import partial
 from itertools import cycle
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 from msgspec.structs import replace
 
+from splitbrain.harness.base import registry
 from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.flags import format_flag
-from splitbrain.harness.products.client_programs import CLIENT, NamesOperations
+from splitbrain.harness.products.client_programs import NamesOperations, format_address
+from splitbrain.harness.products.client_urls import ClientUrl, UrlClients
 from splitbrain.harness.products.http import open_pool, send_request
 from splitbrain.harness.products.http_requests import (
+    OPTIONS,
     Api,
     MisfitError,
     Request,
@@ -50,6 +49,7 @@ WORKLOADS: Final = {"write": "register", "append": "append", "increment": "count
 """The default workload is that of the first of these operations that the plan declares."""
 EMPTY: Final[Mapping[str, Any]] = {"write": None, "append": [], "increment": 0, "add": []}
 """What a key holds before its first change, by the operation that changes it."""
+USUAL_PORTS: Final = {"http": 80, "https": 443}
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that a read can still be `fail`."""
 QUOTE_MAX: Final = 120
@@ -61,28 +61,67 @@ POLL_S: Final = 0.2
 TRIAL_VALUES: Final = (41, 42, 43)
 
 
-@dataclass
-class Service:
-    """What the clients of one run share.
+class HttpByUrl(UrlClients):
+    """The clients of http:// and https://. `check_plan` reads the requests.
 
     Attributes:
-        change: The operation that changes the keys of this run's workload, such as "append".
-        is_secure: Whether the URL begins with https.
-        prefix: The path of the URL, which comes before the path of each request.
+        api: The requests of the plan.
+        change: The operation that changes the keys of the plan's workload, such as "append".
         takes_null: Whether a compare-and-set from null creates a key. The trial finds that out.
     """
 
+    options = OPTIONS
+    follows_node = True
+    keeps_runs_apart = False
     api: Api
-    change: str
-    is_secure: bool
-    prefix: str
-    takes_null: bool = True
+    change = ""
+    takes_null = True
+    _has_cas = False
+
+    def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
+        super().__init__(url, options)
+        self.ports = {"client": USUAL_PORTS[url.scheme]}
+        declared = [f for f in WORKLOADS if f in list_declared(options)]
+        if declared == ["increment"] and not (options.get("http_read") or options.get("http_read_counter")):
+            self.defaults = {"workload": "ids"}
+        elif declared:
+            self.defaults = {"workload": WORKLOADS[declared[0]]}
+
+    def check_plan(self, plan: Plan) -> None:
+        """Raise `PlanError` if a request is malformed, or the workload needs one that the plan lacks."""
+        workload: NamesOperations = registry.load("workloads", plan.workload)
+        self.api = parse_api(plan.options)
+        self.change = _find_change(self.api, plan, workload)
+        self.operations = frozenset({"read", *self.api.changes} if self.api.reads else self.api.changes)
+        self._has_cas = "cas" in self.operations & workload.operations
+
+    def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> HttpClient:
+        return HttpClient(self, cluster, home, options["deadline_s"])
+
+    async def begin_run(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
+        """Wait until the service reads, and try each request."""
+        self.servers = cluster
+        await Trial(self, cluster, deadline_s).run(tries_changes=True, tries_cas=self._has_cas)
+
+    async def wait_until_served(self, cluster: Cluster, deadline_s: float) -> None:
+        """An application opens its port long before its database is back."""
+        await Trial(self, cluster, deadline_s).run()
+
+    def build_headers(self, node: str) -> dict[str, str]:
+        """Return the headers that follow from the URL. Host names the node, also if a proxy stands in between."""
+        assert self.servers is not None
+        server = self.members_of(self.servers)[node]
+        headers = {"Host": format_address(server.host, server.ports["client"]).removesuffix(f":{self.port}")}
+        if self.url.user:
+            login = base64.b64encode(f"{self.url.user}:{self.url.password}".encode())
+            headers["Authorization"] = f"Basic {login.decode()}"
+        return headers
 
 
 class HttpClient:
     """A `Client` that sends each operation as one request, to the node that it names or else to its own."""
 
-    def __init__(self, service: Service, cluster: Cluster, home: str, deadline_s: float) -> None:
+    def __init__(self, service: HttpByUrl, cluster: Cluster, home: str, deadline_s: float) -> None:
         self._service = service
         self._api = service.api
         self._cluster = cluster
@@ -122,12 +161,15 @@ class HttpClient:
 
     async def _send(self, request: Request, op: Op, node: str) -> tuple[int, Any]:
         path, body, headers = request.fill_in(format_values(op.f, op.key, op.value, _make_id()))
-        address = self._cluster.address(node)  # a restarted container may have a new one
+        url = self._service.url
+        path = quote(f"/{url.path}".rstrip("/")) + path
+        headers = self._service.build_headers(node) | headers
+        member = self._service.members_of(self._cluster)[node]  # a restarted container may have a new address
+        address = (member.host, member.ports["client"])
         if address not in self._pools:
-            name = next((value for header, value in headers.items() if header.lower() == "host"), address[0])
-            certified_name = name.partition(":")[0] if self._service.is_secure else ""
+            certified_name = urlsplit(f"//{headers['Host']}").hostname if url.scheme == "https" else None
             self._pools[address] = open_pool(*address, self._timeout_s, certified_name)
-        send = partial(send_request, self._pools[address], request.method, self._service.prefix + path, body, headers)
+        send = partial(send_request, self._pools[address], request.method, path, body, headers)
         reply: tuple[int, Any] = await call(send, threads=self._thread)
         return reply
 
@@ -181,18 +223,18 @@ class Trial:
     """Tries the requests of a run's workload, before any fault.
 
     Args:
-        timeout_s: How long the service may take until it serves.
+        deadline_s: When the service must serve, on the event loop's clock.
     """
 
-    def __init__(self, service: Service, cluster: Cluster, nodes: tuple[str, ...], timeout_s: float) -> None:
+    def __init__(self, service: HttpByUrl, cluster: Cluster, deadline_s: float) -> None:
         self._service = service
-        self._client = HttpClient(service, cluster, nodes[0], TRIAL_S)
-        self._nodes = cycle(nodes)
+        self._client = HttpClient(service, cluster, cluster.called[0], TRIAL_S)
+        self._nodes = cycle(cluster.called)
         self._node = next(self._nodes)
-        self._deadline_s = asyncio.get_running_loop().time() + timeout_s
+        self._deadline_s = deadline_s
 
-    async def run(self, *, is_first: bool, has_cas: bool) -> None:
-        """Wait until the service reads. Before the first operation of a run, also try the changes.
+    async def run(self, *, tries_changes: bool = False, tries_cas: bool = False) -> None:
+        """Wait until the service reads. Then try the changes, if asked to.
 
         Raises:
             SetupError: It does not serve in time, or an answer is not what the plan says.
@@ -201,9 +243,9 @@ class Trial:
         try:
             if change in self._service.api.reads:
                 await self._repeat(self._try_absent)
-            if is_first:
+            if tries_changes:
                 await self._repeat(self._try_change)
-            if is_first and has_cas:
+            if tries_cas:
                 await self._repeat(self._try_cas)
         finally:
             await self._client.close()
@@ -295,64 +337,6 @@ class Trial:
 
 class _NotServedError(Exception):
     """The service may still be starting, or this node may be a follower."""
-
-
-def choose_workload(options: Mapping[str, Any]) -> str | None:
-    """Return the workload that suits the requests in a plan's options; None if it has none."""
-    declared = list_declared(options)
-    for f, workload in WORKLOADS.items():
-        if f in declared:
-            has_read = options.get("http_read") or options.get("http_read_counter")
-            return "ids" if f == "increment" and not has_read else workload
-    return None
-
-
-def with_http_client(system: System, plan: Plan, workload: NamesOperations) -> System:
-    """Return a copy of the system whose clients send the plan's requests.
-
-    Raises:
-        PlanError: The URL or a request is malformed, the workload needs another one, or the plan is for the simulation.
-    """
-    if environment_traits(plan.on).is_simulated:
-        raise PlanError("An HTTP client needs real time, so it cannot run in the simulation: add --on local.")
-    url = urlsplit(str(plan.options[CLIENT.name]))
-    if url.netloc != "{host}:{port}" or url.query:
-        raise PlanError(
-            f"Write --client '{url.scheme}://{{host}}:{{port}}', perhaps with a path: splitbrain knows where each node"
-            " is. Name a port with --server-port or --call, and send a password in --http-headers."
-        )
-    api = parse_api(plan.options)
-    change = _find_change(api, plan, workload)
-    service = Service(api, change, is_secure=url.scheme == "https", prefix=url.path.rstrip("/"))
-    operations = frozenset({"read", *api.changes} if api.reads else api.changes)
-    is_first = True
-
-    async def wait_ready(cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
-        nonlocal is_first
-        loop = asyncio.get_running_loop()
-        deadline_s = loop.time() + timeout_s
-        await system.wait_ready(cluster, options, timeout_s)
-        trial = Trial(service, cluster, plan.called_nodes(), deadline_s - loop.time())
-        await trial.run(is_first=is_first, has_cas="cas" in operations & workload.operations)
-        is_first = False
-
-    def client(cluster: Cluster, home: str, options: Mapping[str, Any], _seed: int) -> HttpClient:
-        return HttpClient(service, cluster, home, options["deadline_s"])
-
-    # The system may be of any class, so the copy gets instance attributes, which hide the class attributes.
-    changed = copy.copy(system)
-    vars(changed).update(
-        operations=operations,
-        follows_node=True,
-        compares_by_reading=False,
-        reads_ranges=False,
-        client=client,
-        wait_ready=wait_ready,
-        can_read_replicas=lambda: False,
-        can_digest_replicas=lambda: False,
-        can_make_leaders=lambda: False,
-    )
-    return changed
 
 
 def _find_change(api: Api, plan: Plan, workload: NamesOperations) -> str:

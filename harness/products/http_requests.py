@@ -80,7 +80,7 @@ class Request:
         headers = {name: _fill_in(text, values) for name, text in self.headers.items()}
         if not self.body:
             return path, None, headers
-        if "content-type" not in map(str.lower, headers):
+        if "Content-Type" not in headers:
             is_form = re.match(r"[\w-]+=", self.body) is not None
             headers["Content-Type"] = "application/x-www-form-urlencoded" if is_form else "application/json"
         return path, _fill_in(self.body, values).encode(), headers
@@ -211,7 +211,7 @@ def _parse_headers(flag: str, text: str) -> dict[str, str]:
         match = HEADER.fullmatch(line)
         if match is None:
             raise PlanError(f"{flag}: {line!r} is no header, such as 'Name: value'. A body belongs behind the path.")
-        headers[match["name"]] = match["value"]
+        headers[match["name"].title()] = match["value"]
     return headers
 
 

@@ -25,6 +25,8 @@ KINDS: Final = (*NEEDED, "pause", "clock", "power")
 CLIENT_KINDS: Final = ("lost-answer", "lost-request", "client-delay", "client-reset")
 """The default where servers are only known by their addresses."""
 FIRST_EPISODES: Final = (
+    "mute-services",
+    "cut-services",
     "cut-leader",
     "kill-leader",
     "clock-in-cut",
@@ -86,16 +88,16 @@ def with_default_faults(test: ResolvedTest, available: Collection[str]) -> Plan:
         if gives_up_promises:
             kinds.remove("power")
 
-    episodes = _choose_episodes(kinds, nodes=plan.nodes, keeps_data=may_kill_all(test))
+    episodes = _choose_episodes(kinds, nodes=plan.nodes, keeps_data=may_kill_all(test), has_roles=plan.has_roles)
     used_kinds = {kind for name in episodes for kind in EPISODES[name].kinds}
     nemesis = tuple(kind for kind in kinds if kind in used_kinds)
     return replace(plan, episodes=episodes, nemesis=nemesis, combine=True)
 
 
-def _choose_episodes(kinds: Collection[str], *, nodes: int, keeps_data: bool) -> tuple[str, ...]:
+def _choose_episodes(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_roles: bool) -> tuple[str, ...]:
     """Return the episodes of the table that the system should survive, the most useful ones first."""
-    feasible = [name for name in list_feasible(kinds, nodes=nodes, keeps_data=keeps_data) if name in EPISODES]
-    feasible = [name for name in feasible if not EPISODES[name].is_for_hunts]
+    feasible = list_feasible(kinds, nodes=nodes, keeps_data=keeps_data, has_roles=has_roles)
+    feasible = [name for name in feasible if name in EPISODES and not EPISODES[name].is_for_hunts]
     preferred = list(FIRST_EPISODES)
     if not keeps_data:
         preferred.insert(0, "cut-then-kill")  # the only kill that such a system must survive

@@ -154,7 +154,17 @@ def _build_node_rows(result: Result, sources: StorySources) -> dict[str, NodeRow
         names = sorted(hit_nodes | logging_nodes)
     upgrades = {} if sources.history is None else find_upgrades(sources.history.fault_events)
     rows = build_node_rows(names, sources.events, result.faults, result.duration_ns, upgrades)
-    return {row.node: row for row in rows}
+    services = _find_service_names(result)
+    return {row.node: replace(row, service=services.get(row.node, "")) for row in rows}
+
+
+def _find_service_names(result: Result) -> dict[str, str]:
+    """Return the name of each node's service, by the node; {} if the plan gives no roles."""
+    services = result.plan.get("services")
+    if not isinstance(services, list | tuple):
+        return {}
+    numbered = enumerate(services, start=1)
+    return {f"n{number}": sanitize(str(one.get("name", ""))) for number, one in numbered if isinstance(one, dict)}
 
 
 def _list_forced_kills(result: Result, sources: StorySources) -> tuple[str, ...]:

@@ -187,6 +187,7 @@ class NodeRow(msgspec.Struct, frozen=True, omit_defaults=True):
         marks: the events in its log, by time.
         place: its position in the story's picture, from 1; 0 if the story does not involve it.
         versions: by time; empty unless the run has a rolling upgrade.
+        service: the name of its service, if services have roles.
     """
 
     node: str
@@ -195,6 +196,7 @@ class NodeRow(msgspec.Struct, frozen=True, omit_defaults=True):
     marks: tuple[LogMark, ...] = ()
     place: int = 0
     versions: tuple[VersionSpan, ...] = ()
+    service: str = ""
 
 
 class Why(msgspec.Struct, frozen=True, omit_defaults=True):

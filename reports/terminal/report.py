@@ -138,6 +138,7 @@ def format_story(story: Story, width: int = 80) -> str:
     lines.append(Text())
     lines += _format_log_line(story, wrapper)
     lines += _format_cause(story, wrapper)
+    lines += _format_services(story, wrapper)
     return "\n".join(line.plain.rstrip() for line in lines).strip("\n")
 
 
@@ -240,6 +241,14 @@ def _format_cause(story: Story, wrapper: _LineWrapper) -> list[Text]:
     return lines
 
 
+def _format_services(story: Story, wrapper: _LineWrapper) -> list[Text]:
+    """Say which service each node belongs to, if services have roles."""
+    clauses = [f"{row.node} is {row.service}" for row in story.nodes if row.service]
+    if not clauses:
+        return []
+    return wrapper.label("nodes", ", ".join(clauses), max_lines=2)
+
+
 def _format_versions(story: Story, wrapper: _LineWrapper) -> list[Text]:
     """Say which versions each node ran, if the run has a rolling upgrade."""
     sentences = [f"{row.node}: {describe_versions(row)}." for row in story.nodes if row.versions]
@@ -290,6 +299,7 @@ class _ReportWriter:
         moments = _format_moments(story, wrapper)
         tail = self._format_findings() if story.groups else list(self._format_what_was_tested())
         tail += _format_cause(story, wrapper)
+        tail += _format_services(story, wrapper)
         tail += _format_versions(story, wrapper)
         tail += _format_file_lines(story, wrapper)
         tail += self._format_notes()

@@ -121,7 +121,9 @@ class FaultDraws:
         self.conditions: list[str] = []
         self.ignores_promises = False
 
-        feasible = list_feasible(plan.nemesis, nodes=plan.nodes, keeps_data=may_kill_all(test))
+        feasible = list_feasible(
+            plan.nemesis, nodes=plan.nodes, keeps_data=may_kill_all(test), has_roles=plan.has_roles
+        )
         if plan.episodes:
             self.names = list(plan.episodes)
         elif may_use_episodes and feasible:
@@ -162,7 +164,9 @@ class FaultDraws:
         plan = test.plan
         if not self.uses_episodes:
             return [name for name in names if name in plan.nemesis]
-        feasible = self._list_feasible(plan.nemesis, nodes=plan.nodes, keeps_data=may_kill_all(test))
+        feasible = self._list_feasible(
+            plan.nemesis, nodes=plan.nodes, keeps_data=may_kill_all(test), has_roles=plan.has_roles
+        )
         return [name for name in names if name in feasible]
 
     def find_kinds(self, names: Collection[str]) -> frozenset[str]:

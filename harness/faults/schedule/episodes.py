@@ -15,7 +15,7 @@ import math
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import Final, Literal
 
 from msgspec.structs import replace
 
@@ -42,6 +42,8 @@ MINOR: Final = 0.3
 """The weight of an episode that adds little to the others."""
 LAG_WRITES: Final = 500
 """By how many writes a follower must lag to need a snapshot, if nothing is known."""
+OUTAGE_S: Final = (1.0, 4.0)
+"""How long a service is away: longer than many timeouts of applications, and shorter than their retries go on."""
 QUORUM_NODES: Final = 3
 """The smallest cluster that can lose a node and still have a majority."""
 
@@ -106,6 +108,7 @@ class FaultMaker:
 
 
 Chain = Callable[[FaultMaker], list[PlannedFault]]
+Suits = Literal["replicas", "services", "both"]
 
 
 @dataclass(frozen=True)
@@ -120,6 +123,7 @@ class Episode:
         nodes_min: The smallest cluster in which it makes sense.
         causes: The phase into which it puts a node, for crash points (`faults/phases.py`); "" for none.
         is_for_hunts: Whether default runs leave it out.
+        suits: Whether it is for replicas of one server, for services that have roles (`Plan.has_roles`), or for both.
     """
 
     kinds: frozenset[str]
@@ -129,6 +133,7 @@ class Episode:
     nodes_min: int = 1
     causes: str = ""
     is_for_hunts: bool = False
+    suits: Suits = "both"
 
 
 EPISODES: Final[dict[str, Episode]] = {}
@@ -144,6 +149,7 @@ def _episode(
     nodes_min: int = 2,
     causes: str = "",
     is_for_hunts: bool = False,
+    suits: Suits = "replicas",
 ) -> Callable[[Chain], Chain]:
     """Return a decorator that adds a function to EPISODES. `kinds` are separated by spaces."""
 
@@ -156,6 +162,7 @@ def _episode(
             nodes_min=nodes_min,
             causes=causes,
             is_for_hunts=is_for_hunts,
+            suits=suits,
         )
         return build
 
@@ -165,7 +172,7 @@ def _episode(
 # ── the leader is replaced ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-@_episode("cut-leader", "partition")
+@_episode("cut-leader", "partition", suits="both")
 def _cut_leader(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off until its successor serves.
 
@@ -189,7 +196,7 @@ def _cut_then_kill(draw: FaultMaker) -> list[PlannedFault]:
     return [cut, draw.replace_leader("kill", cue="replaced", at_s=kill_at_s)]
 
 
-@_episode("kill-leader", "kill", needs_disk=True, nodes_min=1)
+@_episode("kill-leader", "kill", needs_disk=True, nodes_min=1, suits="both")
 def _kill_leader(draw: FaultMaker) -> list[PlannedFault]:
     """Kill the leader, and start it again when another is elected."""
     return [draw.fault("kill", "leader", draw.elections(0.1, 1.0), until="elected")]
@@ -287,7 +294,7 @@ def _restart_in_election(draw: FaultMaker) -> list[PlannedFault]:
     return [cut, restart]
 
 
-@_episode("kill-all", "kill", weight=1.5, needs_disk=True, nodes_min=1, causes=START)
+@_episode("kill-all", "kill", weight=1.5, needs_disk=True, nodes_min=1, causes=START, suits="both")
 def _kill_all(draw: FaultMaker) -> list[PlannedFault]:
     """Kill all nodes under load."""
     return [draw.fault("kill", "all", draw.elections(0.05, 0.5))]
@@ -465,6 +472,37 @@ def _kill_after_failed_write(draw: FaultMaker) -> list[PlannedFault]:
     return [failure, draw.fault("kill", "all", draw.elections(0.05, 0.3), cue="lifted")]
 
 
+# ── an application loses the services behind it ──────────────────────────────────────────────────────────────────────
+
+
+def _hit_services(draw: FaultMaker, kind: str, shape: str = "auto") -> list[PlannedFault]:
+    """Hit three times, and let the application connect again in between. Without a leader, the nodes take turns."""
+    faults = []
+    for target in ("leader", "leader", "one"):
+        duration_s = round(draw_log_uniform(draw.random, OUTAGE_S), 6)
+        pause_s = round(draw.random.uniform(*PAUSE_S), 6)
+        faults.append(draw.fault(kind, target, duration_s, cue="lifted", at_s=pause_s, shape=shape))
+    return faults
+
+
+@_episode("mute-services", "partition", weight=3.0, suits="services")
+def _mute_services(draw: FaultMaker) -> list[PlannedFault]:
+    """Drop what one service after another sends. It executes requests, but the application retries them."""
+    return _hit_services(draw, "partition", "mute")
+
+
+@_episode("cut-services", "partition", weight=2.0, suits="services")
+def _cut_services(draw: FaultMaker) -> list[PlannedFault]:
+    """Cut one service after another off. A cache misses an invalidation, and a standby falls behind."""
+    return _hit_services(draw, "partition")
+
+
+@_episode("pause-services", "pause", weight=1.5, suits="services")
+def _pause_services(draw: FaultMaker) -> list[PlannedFault]:
+    """Pause one service after another. It wakes up and executes requests that the application has given up."""
+    return _hit_services(draw, "pause")
+
+
 # ── drawing ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -502,19 +540,21 @@ def find_episode(name: str) -> Episode:
     )
 
 
-def list_feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool) -> list[str]:
+def list_feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_roles: bool = False) -> list[str]:
     """List the episodes that a correct system survives, and that need only these kinds of faults.
 
     Args:
         kinds: The kinds of faults that may happen.
         nodes: The size of the cluster.
         keeps_data: Whether a node is meant to have its data after a restart.
+        has_roles: Whether the nodes are services with roles, and not replicas.
     """
     names = []
     for name in (*EPISODES, *sorted(kinds)):
         episode = find_episode(name)
         is_survivable = nodes >= episode.nodes_min and (keeps_data or not episode.needs_disk)
-        if is_survivable and episode.kinds.issubset(kinds):
+        is_suitable = episode.suits in ("both", "services" if has_roles else "replicas")
+        if is_survivable and is_suitable and episode.kinds.issubset(kinds):
             names.append(name)
     return names
 
