@@ -367,6 +367,7 @@ def _build_view(
     offline = _nodes_hit_by(other for other in others if other.kind.loses_unsynced)
     if held:
         offline |= cluster.offline
+    offline |= cluster.unlinked
     return ClusterView(leader=leader, held=held, offline=offline, roles=roles, taken=taken)
 
 

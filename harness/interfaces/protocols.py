@@ -397,6 +397,7 @@ class Cluster:
         key_prefix: Keeps the keys of this run apart from earlier runs' keys; "" for a cluster that is new.
         aliases: The names by which the servers know each node, if they are not "n1" and "n2".
         offline: The nodes that have no network now, because their server is stopped.
+        unlinked: The nodes outside the network in which faults act. No probe can tell anything about their links.
         uncalled: The nodes that no client calls, such as the database behind an application.
     """
 
@@ -414,6 +415,7 @@ class Cluster:
     key_prefix: str = ""
     aliases: Mapping[str, Sequence[str]] = MappingProxyType({})
     offline: Set[str] = frozenset()
+    unlinked: Set[str] = frozenset()
     uncalled: Set[str] = frozenset()
 
     @property

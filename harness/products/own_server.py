@@ -134,7 +134,12 @@ class OwnServer(System):
         Option("server", "", "command that starts a node: fills in {node} {host} {port} {peers} {data}"),
         Option("upgrade_server", "", "command of the next version, which replaces node after node during the run"),
         Option("server_files", "", "files and folders that the server needs, copied to each node (docker, ssh)"),
-        Option("server_port", 0, "port of each server (0: 7000, or on compose the lowest exposed port)", most=PORT_MAX),
+        Option(
+            "server_port",
+            0,
+            "port of each server (0: 7000, or on compose the lowest exposed port)",
+            most=PORT_MAX,
+        ),
         Option("init_command", "", "forms the cluster: runs once, when every port is open; placeholders as for n1"),
         Option("ready_command", "", "succeeds once a node is ready; empty: when its port is open"),
         Option("leader_command", "", "prints the leader's name or address, or yes or no for its node; none: no leader"),

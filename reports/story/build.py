@@ -19,12 +19,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
 from splitbrain.harness.base.words import format_number
 from splitbrain.harness.history import History
 from splitbrain.harness.history.servers import KILLED_TO_LIFT, Overrun
 from splitbrain.harness.history.upgrades import find_upgrades
+from splitbrain.harness.plan.plan import Service
 from splitbrain.harness.verdicts.anomalies import find_kind, list_anomalies
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict
@@ -41,6 +43,7 @@ from splitbrain.reports.story.nodes import build_node_rows, with_fault_starts
 from splitbrain.reports.story.observers import add_observers
 from splitbrain.reports.story.recoveries import find_slow_recoveries
 from splitbrain.reports.story.relations import Relations, find_deletion
+from splitbrain.reports.story.services import with_services
 from splitbrain.reports.story.shards import select_shards
 from splitbrain.reports.story.structure import (
     AnomalyGroup,
@@ -131,7 +134,7 @@ def build_story(result: Result, sources: StorySources) -> Story:
         if smallest.example is not example:
             relations = _relate(smallest.example, result, sources, history, nodes)
         story = _tell_example(relations, smallest.text, groups[0], result, history)
-        story = replace(story, headline=smallest.headline or story.headline)
+        story = with_services(replace(story, headline=smallest.headline or story.headline), relations)
     return replace(
         story,
         why=_explain_group(result, groups[0]),
@@ -154,17 +157,18 @@ def _build_node_rows(result: Result, sources: StorySources) -> dict[str, NodeRow
         names = sorted(hit_nodes | logging_nodes)
     upgrades = {} if sources.history is None else find_upgrades(sources.history.fault_events)
     rows = build_node_rows(names, sources.events, result.faults, result.duration_ns, upgrades)
-    services = _find_service_names(result)
-    return {row.node: replace(row, service=services.get(row.node, "")) for row in rows}
+    return {row.node: row for row in _with_service_names(rows, result)}
 
 
-def _find_service_names(result: Result) -> dict[str, str]:
-    """Return the name of each node's service, by the node; {} if the plan gives no roles."""
-    services = result.plan.get("services")
-    if not isinstance(services, list | tuple):
-        return {}
-    numbered = enumerate(services, start=1)
-    return {f"n{number}": sanitize(str(one.get("name", ""))) for number, one in numbered if isinstance(one, dict)}
+def _with_service_names(rows: Sequence[NodeRow], result: Result) -> Sequence[NodeRow]:
+    try:
+        services = convert(result.plan.get("services"), list[Service])
+    except ValidationError:
+        return rows  # the plan gives no roles
+    if len(services) != len(rows):
+        return rows
+    pairs = zip(rows, services, strict=True)
+    return [replace(row, service=sanitize(service.name), is_behind=not service.is_called) for row, service in pairs]
 
 
 def _list_forced_kills(result: Result, sources: StorySources) -> tuple[str, ...]:

@@ -15,6 +15,7 @@ An election is related if:
 A fault is related if:
 
 - it hit a node while that node answered, or hit the leader while an operation waited;
+- it hit a service behind the application while an operation ran, or was the first to hit one after a missed change;
 - it ended the leadership before a related election;
 - it kept the victim away from the change, or restarted a node that had it;
 - it was active when a change that is lost was acknowledged;
@@ -241,6 +242,11 @@ class Relations:
     def _all_elections(self) -> list[LogEvent]:
         return [event for event in self.events if event.kind == "elected"]
 
+    @cached_property
+    def nodes_behind(self) -> frozenset[str]:
+        """The nodes that no client calls. Any operation may have used them."""
+        return frozenset(row.node for row in self.nodes.values() if row.is_behind)
+
     def _hits_leader(self, fault: FaultEvidence) -> bool:
         """Whether a fault hit a leader, and not just that of a shard which has nothing to do with the example."""
         is_own_shard = any(election.node in fault.nodes for election in self._all_elections)
@@ -249,6 +255,8 @@ class Relations:
     def _touches(self, fault: FaultEvidence, call: ClientCall) -> bool:
         """Whether a fault hit an operation's node while it ran, or hit the leader that it waited for."""
         start_ns, stop_ns = _span_ns(call)
+        if self.nodes_behind.intersection(fault.nodes):
+            return _overlaps(fault, start_ns, stop_ns + (NOTICE_NS if call.is_indeterminate else 0))
         if not _overlaps(fault, start_ns, stop_ns):
             return False
         if call.node in fault.nodes or not call.node:
@@ -368,6 +376,9 @@ class Relations:
                 if _overlaps(fault, acknowledged_ns, acknowledged_ns):
                     yield fault, TOUCHES
 
+        for fault in self._find_faults_behind(faults):
+            yield fault, POSSIBLE
+
         causes_of_loss = self._find_causes_of_loss(faults)
         has_restarted = any(fault.facts.crashes for fault in causes_of_loss)
         for election, weight in self.elections.items():
@@ -382,6 +393,15 @@ class Relations:
         if not any(self._victim in fault.nodes for fault in causes_of_loss):
             for fault in self._find_cause_of_lag():
                 yield fault, POSSIBLE
+
+    def _find_faults_behind(self, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
+        """Return the first fault on a service behind the application, from just before a missed change on."""
+        missed = self.example.missed
+        if missed is None:
+            return []
+        since_ns = answer_ns(self.example.last_sight or missed) - NOTICE_NS
+        behind = [fault for fault in faults if self.nodes_behind.intersection(fault.nodes)]
+        return [fault for fault in behind if _overlaps(fault, since_ns, self.end_ns)][:1]
 
     def _find_cause_of_lag(self) -> list[FaultEvidence]:
         """Return the last fault from which the victim may not have recovered when the origin's change was made.

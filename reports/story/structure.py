@@ -188,6 +188,7 @@ class NodeRow(msgspec.Struct, frozen=True, omit_defaults=True):
         place: its position in the story's picture, from 1; 0 if the story does not involve it.
         versions: by time; empty unless the run has a rolling upgrade.
         service: the name of its service, if services have roles.
+        is_behind: whether no client calls it, as with the database of an application.
     """
 
     node: str
@@ -197,6 +198,7 @@ class NodeRow(msgspec.Struct, frozen=True, omit_defaults=True):
     place: int = 0
     versions: tuple[VersionSpan, ...] = ()
     service: str = ""
+    is_behind: bool = False
 
 
 class Why(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -120,6 +120,7 @@ class ComposeEnvironment(Environment):
                 containers[node] = UserContainer(client, run_id, image, node, entry["Id"], port, network)
             uncalled = {node for node, entry in entries.items() if not choice.describe(entry).is_called}
             cluster = ComposeCluster(client, containers, system.ports, run_id, system.lifecycle, uncalled)
+            cluster.unlinked = {node for node in nodes if network not in entries[node]["NetworkSettings"]["Networks"]}
             guard = start_guard([entry["Id"] for entry in entries.values()])
             try:
                 await cluster.helpers.refresh()

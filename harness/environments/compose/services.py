@@ -127,6 +127,7 @@ def choose_network(entries: Sequence[Entry], choice: Choice) -> str:
     for entry in entries:
         networks = list(entry["NetworkSettings"]["Networks"])
         members.update(networks)
-        if not choice.describe(entry).is_called or get_service_name(entry) in choice.hit:
+        service = choice.describe(entry)
+        if service.name in choice.hit or not (choice.hit or service.is_called):
             hit.update(networks)
     return max(sorted(members), key=lambda name: (hit[name], members[name]), default="")

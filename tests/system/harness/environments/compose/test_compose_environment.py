@@ -129,6 +129,29 @@ def test_all_containers_restart_at_once(project: Any, tmp_path: Path) -> None:
     asyncio.run(main())
 
 
+def test_faults_hit_the_service_behind_the_one_that_clients_call(project: Any) -> None:
+    _, options, _ = project
+    options = {**options, "call": "b:8080", "hit": "a:5432"}
+    environment = ComposeEnvironment(None)
+    plan = Plan(nodes=2, services=environment.list_services(options))
+
+    async def unknown_leader() -> ClusterStatus:
+        return ClusterStatus(None, is_known=False)
+
+    async def main() -> None:
+        cluster: Any
+        async with environment.cluster(Sleeper(), ("n1", "n2"), options, RUN_ID) as cluster:
+            assert (cluster.called, cluster.aliases["n1"][0]) == (("n1",), "b")
+            faults = [PlannedFault(kind="partition", target="leader"), PlannedFault(kind="pause", target="all")]
+            nemesis = FaultNemesis(plan, faults, cluster, unknown_leader)
+            for index, fault in enumerate(faults):
+                done = await nemesis.invoke(Op(process=NEMESIS, f=f"start-{fault.kind}", value={"planned": index}))
+                assert done.value["nodes"] == ["n2"]
+            assert not await cluster.net.reaches("n1", "n2")
+
+    asyncio.run(main())
+
+
 def test_a_container_that_cannot_start_does_not_keep_the_others_down() -> None:
     client = MagicMock()
     client.api.inspect_container.return_value = {"State": {"Paused": False, "Running": False}}

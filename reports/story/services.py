@@ -1,0 +1,54 @@
+"""Tells a story in the names of services, and says where to look in an application.
+
+    The network cuts n2 off from the other two.     →     The network cuts db off from the other two.
+
+Limits: splitbrain does not see what an application sends to its database, so the advice names only the usual causes.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from typing import Final
+
+from msgspec.structs import replace
+
+from splitbrain.reports.story.relations import Relations
+from splitbrain.reports.story.structure import Story
+
+NODE: Final = re.compile(r"\bn\d+\b")
+
+
+def with_services(story: Story, relations: Relations) -> Story:
+    """Return the story with services in place of nodes, and with advice; unchanged if services have no roles."""
+    sizes = Counter(row.service for row in story.nodes)
+    names = {}
+    for row in story.nodes:
+        if row.service:
+            names[row.node] = row.service if sizes[row.service] == 1 else f"{row.service} {row.node}"
+    if not names:
+        return story
+
+    def rename(text: str) -> str:
+        return NODE.sub(lambda match: names.get(match[0], match[0]), text)
+
+    advice = _advise(relations) if relations.nodes_behind else ""
+    return replace(
+        story,
+        summary=rename(story.summary),
+        moments=tuple(replace(moment, text=rename(moment.text)) for moment in story.moments),
+        conclusion=rename(story.conclusion),
+        explanation=rename(f"{story.explanation} {advice}".strip()),
+    )
+
+
+def _advise(relations: Relations) -> str:
+    example = relations.example
+    may_be_repeated = example.anomaly is not None and bool(example.anomaly.other_cause)
+    if example.repeated is not None or (may_be_repeated and example.missed is None):
+        return "Look for a retry without an idempotency key, between the application and the services behind it."
+    if example.missed is None:
+        return ""
+    if example.is_loss:
+        return "Look for a write that is acknowledged before it is stored, or before a replica that takes over has it."
+    return "Look for a read from a replica or a cache that lags behind."

@@ -1,0 +1,59 @@
+"""The services of a Compose project get their roles, their order, their ports and their network."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.environments.compose.services import Choice, choose_network, get_service_name
+from splitbrain.harness.faults.schedule.episodes import list_feasible
+from splitbrain.harness.plan import Plan
+
+
+def container(service: str, *ports: int, published: int = 0, networks: tuple[str, ...] = ("default",)) -> Any:
+    listed = [{"Type": "tcp", "PrivatePort": port, "PublicPort": 1 if port == published else None} for port in ports]
+    labels = {"com.docker.compose.service": service}
+    return {"Labels": labels, "Ports": listed, "NetworkSettings": {"Networks": dict.fromkeys(networks)}}
+
+
+WEB = container("web", 80, 8080, published=8080, networks=("a-front", "back"))
+DB = container("db", 5432, networks=("back",))
+WORKER = container("worker", networks=("a-front",))
+PROJECT = [DB, WORKER, WEB]
+
+
+def test_clients_call_some_services_and_faults_hit_others() -> None:
+    choice = Choice.of({"call": "web", "hit": "db"})
+    entries = choice.select(PROJECT)
+    plan = Plan(nodes=3, services=tuple(map(choice.describe, entries)))
+    assert list(map(get_service_name, entries)) == ["web", "db", "worker"]
+    assert (plan.called_nodes(), plan.hit_nodes(), plan.has_roles) == (("n1",), ("n2",), True)
+    assert choose_network(entries, choice) == "back"
+
+
+def test_a_plan_without_roles_is_stored_as_before() -> None:
+    assert b"services" not in Plan().to_json()
+    assert not Plan().has_roles
+
+
+def test_each_service_has_its_own_port() -> None:
+    assert [Choice.of({"call": "web"}).find_port(entry, 0) for entry in PROJECT] == [5432, 0, 8080]
+    assert [Choice.of({"call": "web"}).find_port(entry, 81) for entry in PROJECT] == [5432, 0, 81]
+    assert Choice.of({"call": "web:80"}).find_port(WEB, 81) == 80
+    with pytest.raises(UsageError, match="--call worker:PORT"):
+        Choice.of({"call": "worker"}).find_port(WORKER, 0)
+
+
+def test_different_servers_are_not_taken_for_one_cluster() -> None:
+    assert "--call SERVICE" in Choice.of({}).why_roles_are_needed(PROJECT)
+    assert not Choice.of({"call": "web"}).why_roles_are_needed(PROJECT)
+    assert not Choice.of({}).why_roles_are_needed([DB, container("standby", 5432)])
+
+
+def test_services_and_replicas_get_different_episodes() -> None:
+    of_services = list_feasible(["partition"], nodes=3, keeps_data=True, has_roles=True)
+    of_replicas = list_feasible(["partition"], nodes=3, keeps_data=True)
+    assert "mute-services" in set(of_services) - set(of_replicas)
+    assert "bridge" in set(of_replicas) - set(of_services)

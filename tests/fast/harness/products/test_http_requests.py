@@ -1,0 +1,84 @@
+"""A plan's HTTP requests are read as their page says, and a mistake in one is refused before anything starts."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.products.http_requests import MisfitError, find_value, format_values, parse_api
+from splitbrain.harness.runs.resolve import resolve
+
+READ = {"http_read": "GET /items/{key}"}
+WRITE = {"http_write": "PUT /items/{key} {value}"}
+INCREMENT = {"http_increment": "POST /items/{key} -> n"}
+
+
+def plan_with(options: dict[str, str], **fields: Any) -> dict[str, Any]:
+    return {"options": {"client": "http://127.0.0.1:8080", **options}, "nemesis": (), **fields}
+
+
+def test_a_request_is_filled_in(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TOKEN", "secret")
+    cas = 'PATCH /a/{key}?was={old} {"new": {"value": "{value}"}} -> done\nif-match: {old}'
+    api = parse_api({**READ, **WRITE, "http_cas": cas, "http_headers": "X-Key: ${TOKEN} {id}"})
+    request = api.changes["cas"]
+    assert (request.method, request.place) == ("PATCH", "done")
+    assert request.fill_in(format_values("cas", "k/1", [1, 2], "abc")) == (
+        "/a/k%2F1?was=1",
+        b'{"new": {"value": "2"}}',
+        {"X-Key": "secret abc", "If-Match": "1", "Content-Type": "application/json"},
+    )
+
+
+@pytest.mark.parametrize(
+    ("answer", "place", "value"),
+    [
+        ("3", "", 3),
+        ({"rows": [{"v": 3.0}]}, "rows.0.v", 3),
+        ({"rows": []}, "rows.0.v?", None),
+        ([{"v": "1"}, {"v": "3.5"}], "*.v", [1, "3.5"]),
+    ],
+)
+def test_the_value_is_found(answer: Any, place: str, value: Any) -> None:
+    assert repr(find_value(answer, place)) == repr(value)
+
+
+def test_a_missing_value_is_not_taken_for_an_absent_key() -> None:
+    with pytest.raises(MisfitError, match="no `value`"):
+        find_value({"error": "try again"}, "value")
+
+
+@pytest.mark.parametrize(
+    ("options", "workload"),
+    [
+        (READ | WRITE | INCREMENT, "register"),
+        (READ | {"http_append": "POST /items/{key} {value}"}, "append"),
+        (READ | {"http_add": "PUT /items/{key}/{value}"}, "set"),
+        (READ | INCREMENT, "counter"),
+        (INCREMENT, "ids"),
+    ],
+)
+def test_the_workload_follows_from_the_requests(options: dict[str, str], workload: str) -> None:
+    assert resolve(plan_with(options)).plan.workload == workload
+
+
+@pytest.mark.parametrize(
+    ("options", "workload", "message"),
+    [
+        (READ, "register", "Say how the service changes a key"),
+        (WRITE, "register", "Say how to read"),
+        (READ | WRITE, "append", "needs --http-append"),
+        (READ | WRITE, "txn", "needs a client program"),
+        (READ | {"http_increment": "POST /{key}"}, "ids", "needs the result"),
+        (READ | {"http_write": "/items/{key}"}, "register", "a method and a path"),
+        (READ | {"http_write": "PUT /items {value}"}, "register", r"must contain \{key\}"),
+        (READ | {"http_write": "PUT /{key} {vaule}"}, "register", "Did you mean 'value'"),
+        (READ | WRITE | {"http_absent": "4xx"}, "register", "takes statuses"),
+        (READ | WRITE | {"http_headers": "Key: ${NO_SUCH_VARIABLE}"}, "register", "no variable"),
+    ],
+)
+def test_a_mistake_is_refused(options: dict[str, str], workload: str, message: str) -> None:
+    with pytest.raises(PlanError, match=message):
+        resolve(plan_with(options, workload=workload))

@@ -1,0 +1,159 @@
+"""The HTTP client says `fail` only where nothing can have happened, and tries a plan's requests before it judges."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import threading
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from splitbrain.harness.base.errors import SetupError
+from splitbrain.harness.cli import main
+from splitbrain.harness.environments.running.environment import RunningCluster
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.products import http_client
+from splitbrain.harness.runs.resolve import resolve
+
+REGISTER = {
+    "http_read": "GET /{key} -> value",
+    "http_write": "PUT /{key} {value}",
+    "http_cas": "PATCH /{key} [{old}, {value}]",
+    "http_headers": "Idempotency-Key: {id}",
+    "http_refused": "429",
+}
+COUNTER = {"http_read": "GET /{key} -> value", "http_increment": "POST /{key}"}
+
+
+class Store(ThreadingHTTPServer):
+    """Answers "status-N" with that status, and hangs up on "reset". Later increments may count twice."""
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.values: dict[str, Any] = {}
+        self.ids: list[str] = []
+        self.lock = threading.Lock()
+        self.repeats_after = 1_000_000
+
+    def answer(self, method: str, key: str, body: Any) -> tuple[int, Any]:
+        if key.startswith("status-"):
+            return int(key.removeprefix("status-")), {}
+        if method == "PUT":
+            self.values[key] = body
+        elif method == "POST":
+            self.values[key] = self.values.get(key, 0) + (2 if len(self.ids) > self.repeats_after else 1)
+        elif key not in self.values:
+            return 404, {}
+        elif method == "PATCH":
+            if self.values[key] != body[0]:
+                return 412, {}
+            self.values[key] = body[1]
+        return 200, {"value": self.values[key]}
+
+
+class Handler(BaseHTTPRequestHandler):
+    server: Store
+
+    def serve(self) -> None:
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"] or 0)) or "null")
+        with self.server.lock:
+            self.server.ids.append(self.headers["Idempotency-Key"])
+            if self.path == "/reset":
+                return
+            status, answer = self.server.answer(self.command, self.path[1:], body)
+        try:
+            self.send_response(status)
+            self.end_headers()
+            self.wfile.write(json.dumps(answer).encode())
+        except ConnectionError:
+            pass
+
+    do_GET = do_PUT = do_PATCH = do_POST = serve
+
+    def log_message(self, *_: Any) -> None:
+        pass
+
+
+@pytest.fixture
+def store() -> Iterator[Store]:
+    with Store() as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        yield server
+        server.shutdown()
+
+
+def send(store: Store, requests: dict[str, str], *ops: Op) -> list[Op]:
+    """Try the requests, and then send the operations."""
+    test = resolve({"options": {"client": f"http://127.0.0.1:{store.server_port}", **requests}, "nemesis": ()})
+    cluster = RunningCluster({"n1": ("127.0.0.1", store.server_port)}, test.system.ports, key_prefix="")
+
+    async def run() -> list[Op]:
+        await test.system.wait_ready(cluster, test.plan.options, 60)
+        store.ids.clear()
+        client = test.system.client(cluster, "n1", {"deadline_s": 30}, 0)
+        completions = [await client.invoke(op) for op in ops]
+        await client.close()
+        return completions
+
+    return asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    ("key", "read", "write", "cas"),
+    [
+        ("status-500", "fail", "info", "info"),
+        ("status-202", "fail", "info", "info"),
+        ("status-409", "fail", "info", "info"),
+        ("status-303", "fail", "info", "info"),
+        ("reset", "fail", "info", "info"),
+        ("status-429", "fail", "fail", "fail"),
+        ("status-412", "fail", "info", "fail"),
+        ("status-404", "ok", "info", "fail"),
+        ("status-200", "info", "ok", "ok"),
+    ],
+)
+def test_the_doubtful_case_is_info(store: Store, key: str, read: str, write: str, cas: str) -> None:
+    ops = [Op(f="read", key=key), Op(f="write", key=key, value=1), Op(f="cas", key=key, value=[1, 2])]
+    assert [completion.type for completion in send(store, REGISTER, *ops)] == [read, write, cas]
+    assert len(store.ids) == len(set(store.ids)) == 3  # each was sent once, with an id of its own
+
+
+def test_null_is_not_sent_to_a_service_that_does_not_take_it_for_absent(store: Store) -> None:
+    [completion] = send(store, REGISTER, Op(f="cas", key="new", value=[None, 1]))
+    assert (completion.type, store.ids) == ("fail", [])
+
+
+@pytest.mark.parametrize(
+    ("mistake", "message"),
+    [
+        ({"http_absent": "410"}, "--http-absent"),
+        ({"http_mismatch": "409"}, "--http-mismatch"),
+        ({"http_read": "GET /{key}"}, "no single value"),
+        ({"http_read": "GET /{key} -> data"}, "no `data`"),
+        ({"http_read": "GET /other-{key} -> value"}, "the same object"),
+        ({"http_cas": "PUT /{key} {value}\nIf-Match: {old}"}, "succeeded although"),
+    ],
+)
+def test_a_mistake_in_the_plan_accuses_nobody(
+    store: Store, monkeypatch: pytest.MonkeyPatch, mistake: dict[str, str], message: str
+) -> None:
+    monkeypatch.setattr(http_client, "CATCH_UP_S", 0.0)
+    with pytest.raises(SetupError, match=message):
+        send(store, REGISTER | mistake)
+
+
+@pytest.mark.parametrize(
+    ("requests", "repeats_after", "code"), [(REGISTER, 1_000_000, 0), (COUNTER, 1_000_000, 0), (COUNTER, 12, 1)]
+)
+def test_a_run_judges_the_service(
+    store: Store, tmp_path: Path, requests: dict[str, str], repeats_after: int, code: int
+) -> None:
+    store.repeats_after = repeats_after
+    flags = [word for name, text in requests.items() for word in (f"--{name.replace('_', '-')}", text)]
+    url = f"http://127.0.0.1:{store.server_port}"
+    limits = ["--time-limit", "3", "--quiet-period", "0", "--op-timeout", "20", "--rate", "100", "--nemesis", "none"]
+    assert main(["run", "--client", url, *flags, *limits, "--store", str(tmp_path)]) == code
