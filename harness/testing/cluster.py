@@ -178,12 +178,14 @@ class DrivenRun:
 
     Attributes:
         controls: Set once `start` has returned.
+        has_recovered: Whether the test has called `recover`.
     """
 
     controls: Controls
 
     def __init__(self, test: Test, store: Path) -> None:
         self.test = test
+        self.has_recovered = False
         self._store = store
         self._header = test.workload.header(test.plan)
         self._answers = AnswerCheck(self._header)
@@ -216,6 +218,7 @@ class DrivenRun:
         """End the main phase, and wait until the final reads begin."""
         _resolve_once(self._main_phase_ended)
         self._wait_for(self._recovered)
+        self.has_recovered = True
 
     def call(self, function: Callable[[], Awaitable[T]]) -> T:
         """Run a function on the run's event loop, and wait for its result."""

@@ -34,7 +34,7 @@ from splitbrain.harness.testing.seeds import MARK, SimulateArguments
 
 if TYPE_CHECKING:
     from splitbrain.harness.runs.finished import FinishedRun
-    from splitbrain.harness.testing.cluster import RunningCluster
+    from splitbrain.harness.testing.cluster import DrivenRun, RunningCluster
 
 SEEDS_DEFAULT: Final = 20
 SHRINK_BUDGET_S: Final = 30.0
@@ -44,7 +44,7 @@ OUTCOME: Final = "splitbrain_outcome"
 """The attribute of a test's report that has the outcome of its run. Pytest-xdist passes it on."""
 TERMINAL: Final = pytest.StashKey[int]()
 """A copy of standard error that pytest does not capture."""
-DRIVEN_RUN: Final = pytest.StashKey["DrivenRun"]()
+DRIVEN_RUN: Final[pytest.StashKey[DrivenRun]] = pytest.StashKey()
 """The run behind a test's fixture `cluster`."""
 
 
@@ -251,11 +251,14 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     if run is None:
         return
     finished = run.finish()
+    if finished.result.outcome == "valid":
+        return
+    lines = [finished.describe()]
     if not finished.result.counts.operations:
-        advice = "The test recorded nothing: put each call to the servers into `with cluster.record(...)`."
-        pytest.fail(f"{advice}\n{finished.describe()}", pytrace=False)
-    if finished.result.outcome != "valid":
-        pytest.fail(finished.describe(), pytrace=False)
+        lines.insert(0, "The test recorded nothing: put each call to the servers into `with cluster.record(...)`.")
+    elif finished.result.outcome == "inconclusive" and not run.has_recovered:
+        lines.append("The test has no final reads: call `cluster.recover()`, and then read what it wrote.")
+    pytest.fail("\n".join(lines), pytrace=False)
 
 
 @pytest.hookimpl(hookwrapper=True)
