@@ -9,11 +9,13 @@ services:
     command: [python3, /service/app.py]
     environment: {MISTAKE: "${MISTAKE:-}"}
     expose: [8080]
-  db:
+  db: # at SIGTERM, PostgreSQL would wait for the application to disconnect
     <<: *image
     command: [sh, /service/primary.sh]
     expose: [5432]
+    stop_signal: SIGINT
   standby:
     <<: *image
     command: [sh, /service/standby.sh]
     expose: [5432]
+    stop_signal: SIGINT

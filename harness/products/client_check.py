@@ -217,7 +217,7 @@ class ClientCheck:
         """Lose the answer to a write, once by a reset and once by silence. Returns the program's mistake."""
         if len(example.exchanges) != 2:
             return None
-        addresses = {node: self._cluster.address(node) for node in self._cluster.nodes}
+        addresses = {node: self._cluster.address(node) for node in self._cluster.called}
         async with ClientProxy.open(copy.copy(self._cluster), members_at(addresses, {})) as proxy:
             for is_silent in (False, True):
                 for spared in range(HANDSHAKE_MAX):

@@ -157,7 +157,10 @@ class OwnServer(System):
         """
         settings = {**self.settings, **plan.options}
         if needs_client and not settings.get("client"):
-            raise PlanError("Say how clients reach your server: --client URL or CMD (docs/how-to/test-your-system.md).")
+            raise PlanError(
+                "Say how clients reach your server: --client URL or CMD (docs/how-to/test-your-system.md). For a web"
+                " service, `splitbrain init` writes a plan (docs/how-to/test-a-service.md)."
+            )
         environment = environment_traits(plan.on)
         if not settings["server"] and not environment.attaches:
             raise PlanError("Say how a node starts: --server CMD; or name a product, as in `splitbrain run etcd`.")

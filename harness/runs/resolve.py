@@ -576,6 +576,8 @@ def _suggest_options(test: Test) -> str:
     """Return a sentence with the options that would let this test run on this machine; "" if there are none."""
     current = test.plan.on
     others = [on for on, kind in all_environments().items() if on != current and not kind.attaches]
+    if test.environment.attaches and isinstance(test.system, OwnServer):
+        others = []  # nothing says how these servers start
     # A default run needs only some of its faults. It leaves out the others where the environment lacks them.
     kinds = NEEDED if test.plan.episodes else test.plan.nemesis
     suggestions = []

@@ -73,7 +73,8 @@ class ComposeEnvironment(Environment):
             to_start = missing if running else []  # a service needs those that the options do not name
             command = shlex.join(["docker", "compose", "-f", str(_find_file(options)), "up", "-d", *to_start])
             what = " or ".join(missing) or "the project"
-            return f"no container of {what} runs; start it with `{command}`"
+            others = f" (these run: {', '.join(sorted(running))})" if running else ""
+            return f"no container of {what} runs; start it with `{command}`{others}"
         projects = sorted({entry["Labels"][f"{LABEL}.project"] for entry in entries})
         if len(projects) > 1:
             return f"the projects {' and '.join(projects)} run from this file; choose one with COMPOSE_PROJECT_NAME"

@@ -310,3 +310,17 @@ def test_a_story_names_no_shard_if_followers_pass_writes_on() -> None:
 def test_a_story_names_no_leader_whose_guess_was_taken_back() -> None:
     seen = [sighting(20, "n1", "traffic"), sighting(300, "n2", "traffic"), sighting(400, None, "turns")]
     assert story_steps(record(MISSED), events=find_seen_leaders(seen)) == [WRITE, READ]
+
+
+def test_a_fault_behind_the_application_is_told_in_the_names_of_services() -> None:
+    history = record([MISSED[0], MISSED[1]._replace(node="n1")])
+    services = [{"name": name, "is_called": name == "app", "is_hit": True} for name in ("app", "db")]
+    result = judge(history, suite_of(history.header), Budget(30.0), title="made")
+    faults = (kill("n2", 300, 500), kill("n2", 2000, 2500))
+    result = msgspec.structs.replace(result, faults=faults, plan={"nodes": 2, "services": services})
+    assert [moment.text for moment in build_story(result, StorySources(history)).moments] == [
+        'p0 writes 1 to x. app says "done".',
+        "db is killed.",
+        "db starts again.",
+        "p1 reads x from app: nothing there.",
+    ]

@@ -7,9 +7,12 @@ from typing import Any
 import pytest
 
 from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.cli.subject import find_subject
 from splitbrain.harness.environments.compose.services import Choice, choose_network, get_service_name
 from splitbrain.harness.faults.schedule.episodes import list_feasible
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import read_fields
+from tests.support import ROOT
 
 
 def container(service: str, *ports: int, published: int = 0, networks: tuple[str, ...] = ("default",)) -> Any:
@@ -57,3 +60,14 @@ def test_services_and_replicas_get_different_episodes() -> None:
     of_replicas = list_feasible(["partition"], nodes=3, keeps_data=True)
     assert "mute-services" in set(of_services) - set(of_replicas)
     assert "bridge" in set(of_replicas) - set(of_services)
+
+
+def test_the_example_has_a_short_plan_that_finds_its_compose_file() -> None:
+    file = ROOT / "examples" / "service" / "plan.toml"
+    assert len(file.read_text().splitlines()) <= 20
+    assert read_fields(file)["options"]["compose_file"] == str(file.with_name("docker-compose.yml"))
+
+
+def test_a_compose_file_can_be_the_subject_of_a_run() -> None:
+    file = str(ROOT / "examples" / "service" / "docker-compose.yml")
+    assert find_subject([file]).options == ["--on", "compose", "--compose-file", file]
