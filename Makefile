@@ -18,7 +18,7 @@ COMPILE := $(BIN)/uv pip compile --quiet --no-config --system-certs --no-emit-in
 	--universal --fork-strategy fewest --python-version 3.11 --generate-hashes --custom-compile-command "make lock"
 
 # `make test` installs only these of the extra `dev`, which spares a newcomer the linters and the browser's driver.
-FOR_FAST_TESTS := clingo hypothesis pytest pytest-xdist pyyaml
+FOR_FAST_TESTS := clingo hypothesis pytest pytest-xdist
 
 # Hundreds of tests start a process. Without the bytecode cache, each of them would compile everything again.
 unexport PYTHONDONTWRITEBYTECODE

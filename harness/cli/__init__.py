@@ -35,7 +35,7 @@ GROUPS: Final = {
     },
     "set up": {
         "demo": "see a valid run and a violation, or published anomalies",
-        "init": "write a starter file for your own system",
+        "init": "write a short plan for this folder, such as for its Compose file",
         "list": "list systems, workloads, faults, checkers, models or environments",
         "doctor": "show which environments and faults work on this machine",
         "cleanup": "remove what a killed run left behind",
@@ -56,7 +56,7 @@ Find out whether your database loses data when networks split or nodes die.
 
   splitbrain demo                 two simulated runs, which need nothing else
   splitbrain run etcd             test etcd in containers
-  splitbrain run ./my_store.py    test your own system
+  splitbrain init                 write a plan for your own system
   splitbrain check history.jsonl  judge any history
 {groups}
 

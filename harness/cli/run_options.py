@@ -35,7 +35,7 @@ USAGE: Final = "splitbrain run [SYSTEM | FILE.py | PLAN.toml] [OPTIONS]"
 EXAMPLES: Final = """examples:
   splitbrain run                         the built-in store, in the simulation
   splitbrain run etcd@3.5 --faults kill  a product from `splitbrain list`
-  splitbrain run ./my_store.py           your system; see `splitbrain init`
+  splitbrain run ./my_store.py           your system; see `splitbrain init NAME`
   splitbrain run plan.toml --runs 20     options from a file, with 20 seeds
   splitbrain run --server './db {host}:{port}' --client ./client.py"""
 COMMON: Final = {

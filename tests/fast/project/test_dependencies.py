@@ -20,6 +20,8 @@ TO_DEVELOP = {Requirement(text).name for text in PROJECT["project"]["optional-de
 TO_BUILD = {Requirement(text).name for text in PROJECT["build-system"]["requires"]}
 OPTIONAL_IMPORTS = {"clingo", "distributed"}
 """Extras that the code imports only if they are installed."""
+PACKAGE_OF = {"yaml": "pyyaml"}
+"""The modules whose package has another name."""
 PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
 
 
@@ -65,6 +67,7 @@ def find_imported_modules() -> set[str]:
 
 def test_every_dependency_to_run_is_used_and_everything_that_is_used_is_declared() -> None:
     used = find_imported_modules() - sys.stdlib_module_names - {"splitbrain"}
+    used = {PACKAGE_OF.get(module, module) for module in used}
     assert used >= TO_RUN, f"declared, and imported nowhere: {sorted(TO_RUN - used)}"
 
     drivers = {name.removesuffix("-py").replace("-", "_") for name in DRIVERS}

@@ -10,14 +10,11 @@ from __future__ import annotations
 
 import re
 import shlex
-import sys
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.system_under_test import skeleton
 
 METADATA: Final = """[build-system]
@@ -45,20 +42,12 @@ as `splitbrain run {name}`, install it: pip install -e {folder}
 """
 
 
-def build_parser() -> Parser:
-    parser = Parser(prog="splitbrain init", description="Write a working starter file for your own system.")
-    parser.add_argument("name", metavar="NAME", help="name of the system and of its new folder, such as my-store")
-    return parser
-
-
-def main(argv: Sequence[str]) -> int:
-    """Write both files, and say what to do next; returns 0.
+def write_system(name: str) -> str:
+    """Write both files, and return what to tell the user.
 
     Raises:
         UsageError: The name cannot be used, or its folder exists.
     """
-    args = build_parser().parse_args(argv)
-    name = args.name
     module = name.replace("-", "_") + "_system"
     if not re.fullmatch(r"[a-z][a-z0-9]*(-[a-z0-9]+)*", name):
         raise UsageError(f"A product cannot be called {name!r}. Use small letters, digits and single hyphens.")
@@ -73,8 +62,7 @@ def main(argv: Sequence[str]) -> int:
         raise UsageError(f"{folder} exists. Remove it, or choose another name.") from error
     except OSError as error:
         raise UsageError(f"{folder} cannot be written: {error.strerror}.") from error
-    sys.stdout.write(NEXT.format(file=_quote(folder / f"{module}.py"), folder=_quote(folder), name=name))
-    return 0
+    return NEXT.format(file=_quote(folder / f"{module}.py"), folder=_quote(folder), name=name)
 
 
 def _quote(path: Path) -> str:

@@ -1,0 +1,147 @@
+"""Reads the services of a Compose file, without Docker. It follows neither `include` nor `extends`."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import yaml
+
+from splitbrain.harness.base.errors import UsageError
+
+USUAL_NAMES: Final = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
+"""In the order in which Docker Compose looks for them."""
+VARIABLE: Final = re.compile(r"\$\$|\$\{(\w+)(?::?-([^}]*)|:?\?[^}]*)?\}|\$(\w+)")
+ONE_OFF: Final = re.compile(r"(?:^|[-_])(?:init|setup|seed|migrat\w+|bootstrap|backup|creator)(?:$|[-_])")
+"""Names of services that do one job beside a database, often with its image."""
+
+
+@dataclass(frozen=True)
+class ComposeService:
+    """One service that keeps running.
+
+    Attributes:
+        image: Without registry, owner and tag: "postgres". "" if it is only built.
+        build: Its build context; "" if it has none.
+        ports: The container's own TCP ports, in the order of the file.
+        environment: As written, with `${VARIABLES}`.
+        command: Its entrypoint and command, as one line.
+        health_check: Its test, as one line.
+    """
+
+    name: str
+    image: str
+    build: str
+    ports: tuple[int, ...]
+    environment: Mapping[str, str]
+    command: str
+    health_check: str
+    has_dependencies: bool
+
+
+class _Loader(yaml.SafeLoader):  # type: ignore[misc]
+    """Reads `22:22` as Compose does. In YAML 1.1, it is a number in base 60."""
+
+
+_Loader.add_constructor("tag:yaml.org,2002:int", yaml.SafeLoader.construct_yaml_str)
+
+
+def find_compose_file(folder: Path) -> Path | None:
+    """Return the file that `docker compose up` would read in this folder."""
+    return next((folder / name for name in USUAL_NAMES if (folder / name).is_file()), None)
+
+
+def read_services(file: Path) -> list[ComposeService]:
+    """Return the services that `docker compose up` starts, except those that seem to end at once.
+
+    Raises:
+        UsageError: The file cannot be read, or has no services.
+    """
+    variables = read_variables(file.parent)
+    try:
+        definitions = yaml.load(file.read_bytes(), _Loader)["services"]  # noqa: S506 (a SafeLoader)
+        awaited = {name for definition in definitions.values() for name in _list_awaited(definition)}
+        services = [
+            _parse_service(name, definition, variables)
+            for name, definition in definitions.items()
+            if not (definition.get("profiles") or name in awaited or ONE_OFF.search(name))
+        ]
+    except OSError as error:
+        raise UsageError(f"{file} cannot be read: {error.strerror}.") from error
+    except yaml.YAMLError as error:
+        raise UsageError(f"{file} is not valid YAML: {' '.join(str(error).split())}.") from error
+    except (AttributeError, KeyError, TypeError) as error:
+        raise UsageError(f"{file} has no `services` in Compose's form. Try `docker compose config`.") from error
+    if not services:
+        raise UsageError(f"{file} has no service that keeps running.")
+    return services
+
+
+def read_variables(folder: Path) -> dict[str, str]:
+    """Return the variables that Compose fills in: those of `.env`, and those of this process."""
+    variables = {}
+    if (folder / ".env").is_file():
+        for line in (folder / ".env").read_text(encoding="utf-8", errors="replace").splitlines():
+            name, _, value = line.partition("=")
+            variables[name.strip()] = value.strip().strip("\"'")
+    return variables | dict(os.environ)
+
+
+def interpolate(text: str, variables: Mapping[str, str]) -> str:
+    """Fill in variables as Compose does.
+
+    >>> interpolate("${IMAGE:-redis}:$TAG costs $$1", {"TAG": "7"})
+    'redis:7 costs $1'
+    """
+
+    def find_value(match: re.Match[str]) -> str:
+        if match[0] == "$$":
+            return "$"
+        return variables.get(match[1] or match[3]) or match[2] or ""
+
+    return VARIABLE.sub(find_value, text)
+
+
+def _list_awaited(definition: Mapping[str, Any]) -> list[str]:
+    """Return the services that must have ended before this one starts."""
+    dependencies = definition.get("depends_on")
+    if not isinstance(dependencies, dict):
+        return []
+    return [name for name, how in dependencies.items() if how.get("condition") == "service_completed_successfully"]
+
+
+def _parse_service(name: str, definition: Mapping[str, Any], variables: Mapping[str, str]) -> ComposeService:
+    image = interpolate(definition.get("image", ""), variables)
+    build = definition.get("build", "")
+    if isinstance(build, dict):
+        build = build.get("context", ".")
+    environment = definition.get("environment") or {}
+    if isinstance(environment, list):  # NAME=VALUE
+        environment = dict(entry.partition("=")[::2] for entry in environment)
+    written_ports = [*(definition.get("ports") or ()), *(definition.get("expose") or ())]
+    ports = [_parse_port(entry, variables) for entry in written_ports]
+    return ComposeService(
+        name=name,
+        image=re.split("[:@]", image.rpartition("/")[2])[0],
+        build=build,
+        ports=tuple(port for port in ports if port is not None),
+        environment={key: str(value) for key, value in environment.items() if value},
+        command=f"{_join(definition.get('entrypoint'))} {_join(definition.get('command'))}".strip(),
+        health_check=_join((definition.get("healthcheck") or {}).get("test")),
+        has_dependencies=bool(definition.get("depends_on")),
+    )
+
+
+def _parse_port(entry: str | Mapping[str, str], variables: Mapping[str, str]) -> int | None:
+    """Return the container's side of "127.0.0.1:8000:80/tcp" or {target: 80}; None for UDP and ranges."""
+    text = entry if isinstance(entry, str) else entry["target"]
+    port = interpolate(text, variables).rpartition(":")[2].removesuffix("/tcp")
+    return int(port) if port.isdecimal() else None
+
+
+def _join(words: str | list[Any] | None) -> str:
+    return " ".join(map(str, words)) if isinstance(words, list) else words or ""
