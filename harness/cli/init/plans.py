@@ -25,7 +25,7 @@ CLIENT_FILE: Final = "client.py"
 RUN: Final = f"splitbrain run {PLAN_FILE}"
 HTTP_PORTS: Final = (80, 3000, 4000, 5000, 8000, 8080, 8081, 8888, 9000)
 TOOLS: Final = re.compile(
-    r"admin|grafana|prometheus|jaeger|mailhog|mailpit|minio|insight|-(exporter|express|ui|commander)$"
+    r"admin|grafana|prometheus|jaeger|mailhog|minio|-(exporter|express|ui|commander)$"
 )
 """Images that serve HTTP, but are not the user's application."""
 
