@@ -19,7 +19,7 @@ this finds the databases and the web service. It overwrites no file."""
 EXAMPLES: Final = """examples:
   splitbrain init                      a plan, for the Compose file if there is one
   splitbrain init deploy/compose.yaml  a plan for this Compose file
-  splitbrain init --workload queue     a plan, and a client program to adapt
+  splitbrain init --client client.mjs  a plan, and a client program to fill in
   splitbrain init my-store             no plan, but a whole system in Python
 """
 
@@ -29,7 +29,10 @@ def build_parser() -> Parser:
     parser.add_argument(
         "subject", nargs="?", metavar="FILE|NAME", help="a Compose file, or the name of a new system and its folder"
     )
-    parser.add_argument("--workload", "-w", help=f"also write {plans.CLIENT_FILE}, a client program for this workload")
+    parser.add_argument(
+        "--client", type=Path, metavar="FILE", help="also write a client program: client.py, client.mjs or client.go"
+    )
+    parser.add_argument("--workload", "-w", help="the workload of the client program (default: register)")
     return parser
 
 
@@ -40,24 +43,42 @@ def main(argv: Sequence[str]) -> int:
         UsageError: A file exists already, or the Compose file cannot be read.
     """
     args = build_parser().parse_args(argv)
+    starter = _choose_starter(args.client, args.workload)
     if args.subject and not args.subject.endswith((".yml", ".yaml")):
-        if args.workload:
-            raise UsageError(f"--workload writes a client program, which a system needs not: leave out {args.subject}.")
+        if starter:
+            raise UsageError(f"A system in Python needs no client program: leave out {args.subject}.")
         sys.stdout.write(write_system(args.subject))
+        return 0
+    if starter and Path(plans.PLAN_FILE).exists():
+        _write_new_files({str(starter.file): format_starter(starter.workload, starter.file.suffix)})
+        sys.stdout.write(
+            f"Wrote {starter.file}. Fill in its functions, and name it in the options of {plans.PLAN_FILE}:\n\n"
+            f"  {starter.format_option()}\n"
+        )
         return 0
 
     compose_file = Path(args.subject) if args.subject else find_compose_file(Path())
-    if compose_file is None:
-        draft = plans.draft_without_compose(args.workload)
-    else:
-        draft = plans.draft_for_compose(compose_file, args.workload)
+    draft = plans.draft_for_compose(compose_file, starter) if compose_file else plans.draft_without_compose(starter)
     files = {plans.PLAN_FILE: draft.plan}
     if draft.starter:
-        files[plans.CLIENT_FILE] = format_starter(draft.starter)
+        files[str(draft.starter.file)] = format_starter(draft.starter.workload, draft.starter.file.suffix)
     _write_new_files(files)
     commands = "".join(f"  {command}\n" for command in draft.commands)
     sys.stdout.write(f"Wrote {' and '.join(files)}. {draft.advice}\n\n{commands}")
     return 0
+
+
+def _choose_starter(file: Path | None, workload: str | None) -> plans.Starter | None:
+    """Return the client program that either option asks for."""
+    if file is None and workload is None:
+        return None
+    usual = plans.Starter()
+    starter = plans.Starter(file or usual.file, workload or usual.workload)
+    if starter.file.suffix not in plans.INTERPRETERS:
+        raise UsageError(
+            f"--client: the name must end in one of {', '.join(plans.INTERPRETERS)}. Translate one for another language."
+        )
+    return starter
 
 
 def _write_new_files(files: Mapping[str, str]) -> None:

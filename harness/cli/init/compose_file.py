@@ -106,6 +106,22 @@ def interpolate(text: str, variables: Mapping[str, str]) -> str:
     return VARIABLE.sub(find_value, text)
 
 
+def name_variables(text: str, variables: Mapping[str, str]) -> str:
+    """Write each variable as $NAME, unless Compose would take its default.
+
+    >>> name_variables("${SECRET:?} ${USER:-app}", {})
+    '$SECRET app'
+    """
+
+    def find_name(match: re.Match[str]) -> str:
+        name = match[1] or match[3]
+        if name is None or (match[2] is not None and not variables.get(name)):
+            return interpolate(match[0], variables)
+        return f"${name}"
+
+    return VARIABLE.sub(find_name, text)
+
+
 def _list_awaited(definition: Mapping[str, Any]) -> list[str]:
     """Return the services that must have ended before this one starts."""
     dependencies = definition.get("depends_on")

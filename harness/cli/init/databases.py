@@ -22,6 +22,11 @@ class Login:
     password: str = ""
     database: str = ""
 
+    @property
+    def has_variable(self) -> bool:
+        """Whether the password is the name of an environment variable, such as $SECRET."""
+        return re.fullmatch(r"\$[A-Z_][A-Z\d_]*", self.password) is not None
+
 
 @dataclass(frozen=True)
 class Database:
@@ -29,7 +34,7 @@ class Database:
 
     Attributes:
         scheme: That of its client's URL. Without such a client, the user gets a client program.
-        port: Where it listens, unless its service names only other ports.
+        port: Its usual port.
         images: The names of its images, without owner and tag.
         find_login: Given the settings and the command of a service.
         workload: For a client program.
@@ -44,7 +49,9 @@ class Database:
     def format_url(self, login: Login) -> str:
         """Return the value of `--client`."""
         account = quote(login.user, safe="")
-        if login.password:
+        if login.has_variable:
+            account += f":{login.password}"
+        elif login.password:
             account += f":{quote(login.password, safe='')}"
         url = f"{self.scheme}://{account}{'@' if account else ''}{{host}}:{{port}}"
         return f"{url}/{quote(login.database, safe='')}" if login.database else url
@@ -78,10 +85,6 @@ def _find_redis_login(settings: Settings, command: str) -> Login:
     return Login(password=_find_first(settings, "REDIS_PASSWORD", "VALKEY_PASSWORD"))
 
 
-def _find_rabbitmq_login(settings: Settings, _command: str) -> Login:
-    return Login(settings.get("RABBITMQ_DEFAULT_USER", "guest"), settings.get("RABBITMQ_DEFAULT_PASS", "guest"))
-
-
 DATABASES: Final = (
     Database(
         "postgresql",
@@ -93,11 +96,11 @@ DATABASES: Final = (
     Database("mysql", 3306, ("mysql", "mysql-server", "mariadb", "mariadb-galera", "percona"), _find_mysql_login),
     Database("mongodb", 27017, ("mongo", "mongodb", "mongodb-community-server"), _find_mongodb_login),
     Database("etcd", 2379, ("etcd",)),
-    Database("kafka", 9092, ("kafka", "cp-kafka", "redpanda"), workload="kafka"),
-    Database("amqp", 5672, ("rabbitmq",), _find_rabbitmq_login, workload="queue"),
+    Database("kafka", 9092, ("kafka", "redpanda")),
+    Database("amqp", 5672, ("rabbitmq",), workload="queue"),
     Database("nats", 4222, ("nats",)),
     Database("redis", 6379, ("redis", "redis-cluster", "valkey", "valkey-cluster", "keydb"), _find_redis_login),
-    Database("zookeeper", 2181, ("zookeeper", "cp-zookeeper")),
+    Database("zookeeper", 2181, ("zookeeper",)),
 )
 """If a file has several, the plan tests the first. Redis and ZooKeeper are last, because they often serve another."""
 
@@ -106,6 +109,7 @@ def find_database(service: ComposeService) -> Database | None:
     """Recognize a service by its image, or else by a port. A Sentinel has the image of Redis, but none of its data."""
     if "sentinel" in f"{service.name} {service.command}":
         return None
-    by_image = (database for database in DATABASES if service.image in database.images)
-    by_port = (database for database in DATABASES if database.port in service.ports)
-    return next(by_image, None) or next(by_port, None)
+    for database in DATABASES:
+        if any(f"-{service.image}".endswith(f"-{image}") for image in database.images):  # also "our-postgres"
+            return database
+    return next((database for database in DATABASES if database.port in service.ports), None)

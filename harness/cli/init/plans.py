@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -15,38 +16,30 @@ from splitbrain.harness.cli.init.compose_file import (
     ComposeService,
     find_compose_file,
     interpolate,
+    name_variables,
     read_services,
     read_variables,
 )
-from splitbrain.harness.cli.init.databases import DATABASES, Database, find_database
+from splitbrain.harness.cli.init.databases import DATABASES, Database, Login, find_database
 
 PLAN_FILE: Final = "plan.toml"
-CLIENT_FILE: Final = "client.py"
+INTERPRETERS: Final = {".py": "python3", ".mjs": "node", ".go": "go run"}
+"""How a client program is started, by the suffix of its file."""
 RUN: Final = f"splitbrain run {PLAN_FILE}"
 HTTP_PORTS: Final = (80, 3000, 4000, 5000, 8000, 8080, 8081, 8888, 9000)
-TOOLS: Final = re.compile(
-    r"admin|grafana|prometheus|jaeger|mailhog|minio|-(exporter|express|ui|commander)$"
-)
+TOOLS: Final = re.compile(r"admin|grafana|prometheus|jaeger|mailhog|minio|-(exporter|express|ui|commander)$")
 """Images that serve HTTP, but are not the user's application."""
 
-WITHOUT_SERVER: Final = """\
+SERVER: Final = 'server = "./my-server --listen {host}:{port} --peers {peers} --data {data}"'
+PRACTICE: Final = f"""\
 # As it stands, this tests the practice store in a simulation.
 nodes = 3
 time_limit_s = 20
 
 [options]
 # To test your own server, say how a node starts, and how clients talk to it:
-# server = "./my-server --listen {host}:{port} --peers {peers} --data {data}"
-# client = "redis://{host}:{port}"
-"""
-WITH_PROGRAM: Final = """\
-workload = {workload}
-nodes = 3
-time_limit_s = 20
-
-[options]
-server = "./my-server --listen {{host}}:{{port}} --peers {{peers}} --data {{data}}"
-client = "python3 client.py"
+# {SERVER}
+# client = "redis://{{host}}:{{port}}"
 """
 REQUESTS: Final = (
     'client = "http://{host}:{port}"',
@@ -57,6 +50,24 @@ REQUESTS: Final = (
 
 
 @dataclass(frozen=True)
+class Starter:
+    """A client program for the user to fill in."""
+
+    file: Path = Path("client.py")
+    workload: str = "register"
+
+    def format_option(self) -> str:
+        """Return the line of a plan that names it."""
+        return f"client = {_quote(f'{INTERPRETERS[self.file.suffix]} {shlex.quote(str(self.file))}')}"
+
+    def format_workload(self) -> str:
+        """Return the line of a plan that chooses its workload. Most queues may deliver a message twice."""
+        if self.workload == "queue":
+            return 'promises = ["at-least-once"]'
+        return f"workload = {_quote(self.workload)}"
+
+
+@dataclass(frozen=True)
 class Draft:
     """A plan for the user.
 
@@ -64,33 +75,42 @@ class Draft:
         plan: The text of its file.
         advice: What it tests, and what the user must still change.
         commands: Those that run it.
-        starter: The workload whose client program it needs; "" for none.
+        starter: The client program that it needs, if any.
     """
 
     plan: str
     advice: str
     commands: tuple[str, ...] = (RUN,)
-    starter: str = ""
+    starter: Starter | None = None
 
 
-def draft_without_compose(workload: str | None) -> Draft:
-    """Return a plan for a server program. With a workload, its client is a program too."""
-    if workload:
-        advice = f"\nSay in the plan how your server starts, and in {CLIENT_FILE} how to talk to it. Then:"
-        return Draft(WITH_PROGRAM.format(workload=_quote(workload)), advice, starter=workload)
-    advice = (
-        "There is no Compose file here, so it tests the practice store\n"
-        "until you fill in its last two lines. `splitbrain list clients` lists the URLs.\n"
-        "For another protocol, `splitbrain init --workload register` writes a client program."
-    )
-    return Draft(WITHOUT_SERVER, advice)
+def draft_without_compose(starter: Starter | None) -> Draft:
+    """Return a plan for a server program."""
+    if starter is None:
+        advice = (
+            "There is no Compose file here, so it tests the practice store\n"
+            "until you fill in its last two lines. If no URL fits your protocol,\n"
+            "`splitbrain init --client client.py` writes a client program. Try it:"
+        )
+        return Draft(PRACTICE, advice)
+    lines = [
+        starter.format_workload(),
+        "nodes = 3",
+        "time_limit_s = 20",
+        "",
+        "[options]",
+        SERVER,
+        starter.format_option(),
+    ]
+    advice = f"Say in the plan how your server starts, and fill in\nthe functions of {starter.file}. Then:"
+    return Draft("\n".join(lines) + "\n", advice, starter=starter)
 
 
-def draft_for_compose(file: Path, workload: str | None) -> Draft:
+def draft_for_compose(file: Path, starter: Starter | None) -> Draft:
     """Return a plan for the web service of a Compose file, or else for its database, or else for all services.
 
     Args:
-        workload: If given, the client is a program for it.
+        starter: The client program that the user has asked for. A protocol without a URL gets one anyway.
 
     Raises:
         UsageError: The file cannot be read.
@@ -99,41 +119,64 @@ def draft_for_compose(file: Path, workload: str | None) -> Draft:
     stores = [service for service in services if find_database(service)]
     called = _find_web_services([service for service in services if service not in stores])
     if called:
-        subject = f"the web service {_join_names(called)}"
-        options = [f"call = {_quote(','.join(f'{each.name}:{_find_http_port(each)}' for each in called))}"]
-        if stores:
-            subject += f", while faults hit {_join_names(stores)}"
-            options.append(f"hit = {_quote(_join_names(stores))}")
-        client = REQUESTS
-        advice = "Its two requests are only examples: change them to yours."
+        target = _aim_at_web_service(called, stores)
     elif stores:
-        database = next(each for each in DATABASES if each in map(find_database, stores))
-        nodes = [service for service in stores if find_database(service) == database]
-        subject = _join_names(nodes)
-        options = [f"service = {_quote(subject)}", f"server_port = {_find_port(database, nodes[0])}"]
-        client = (f"client = {_quote(_format_url(database, nodes, file))}",)
-        advice = "It kills containers, so use data that you can lose."
-        if database.scheme not in registry.names("clients"):
-            workload = workload or database.workload
+        target = _aim_at_database(stores, file)
     else:
-        subject = _join_names(services)
-        port = next((port for service in services for port in service.ports), 0)
-        options = [f"service = {_quote(subject)}", f"server_port = {port}  # 0: the lowest that the image exposes"]
-        client, advice = (), ""
-        workload = workload or "register"
+        target = _aim_at_all(services)
 
-    lines = ['on = "compose"', "time_limit_s = 60"]
-    if workload:
-        lines.append(f"workload = {_quote(workload)}")
-        client = (f'client = "python3 {CLIENT_FILE}"',)
-        advice = f"Say in {CLIENT_FILE} how to talk to it."
-    lines += ["", "[options]", f"compose_file = {_quote(str(file))}", *options, *client]
+    fields = ['on = "compose"', "time_limit_s = 60"]
+    client, advice = target.client, target.advice
+    starter = starter or target.starter
+    if starter:
+        fields.append(starter.format_workload())
+        client, advice = [starter.format_option()], f"Fill in the functions of {starter.file}. "
+    lines = [*fields, "", "[options]", f"compose_file = {_quote(str(file))}", *target.options, *client]
     return Draft(
         plan="\n".join(lines) + "\n",
-        advice=f"It tests {subject}.\n{advice} Then:",
+        advice=f"It tests {target.description}.\n{advice}A run kills containers, so use data that you can lose:",
         commands=(_format_up(file), RUN),
-        starter=workload or "",
+        starter=starter,
     )
+
+
+@dataclass(frozen=True)
+class _Target:
+    """What a plan tests. `options` and `client` are lines of the plan, and `advice` is about that client."""
+
+    description: str
+    options: Sequence[str]
+    client: Sequence[str] = ()
+    advice: str = ""
+    starter: Starter | None = None
+
+
+def _aim_at_web_service(called: Sequence[ComposeService], stores: Sequence[ComposeService]) -> _Target:
+    description = f"the web service {_join_names(called)}"
+    addresses = ",".join(f"{service.name}:{_find_http_port(service)}" for service in called)
+    options = [f"call = {_quote(addresses)}  # where clients send their requests"]
+    if stores:
+        description += f", while faults hit {_join_names(stores)}"
+        options.append(f"hit = {_quote(_join_names(stores))}  # where faults strike")
+    return _Target(description, options, REQUESTS, advice="Its two requests are only examples: change them to yours.\n")
+
+
+def _aim_at_database(stores: Sequence[ComposeService], file: Path) -> _Target:
+    kinds = [find_database(service) for service in stores]
+    database = next(database for database in DATABASES if database in kinds)
+    nodes = [service for service in stores if find_database(service) == database]
+    addresses = ",".join(f"{node.name}:{_find_port(database, node)}" for node in nodes)
+    options = [f"service = {_quote(addresses)}"]
+    if database.scheme not in registry.names("clients"):
+        return _Target(_join_names(nodes), options, starter=Starter(workload=database.workload))
+    login = _find_login(database, nodes, file)
+    advice = f"Export {login.password[1:]}, which has the password.\n" if login.has_variable else ""
+    return _Target(_join_names(nodes), options, [f"client = {_quote(database.format_url(login))}"], advice)
+
+
+def _aim_at_all(services: Sequence[ComposeService]) -> _Target:
+    addresses = [f"{service.name}:{service.ports[0]}" if service.ports else service.name for service in services]
+    return _Target(_join_names(services), [f"service = {_quote(','.join(addresses))}"], starter=Starter())
 
 
 def _find_web_services(services: Sequence[ComposeService]) -> list[ComposeService]:
@@ -163,14 +206,23 @@ def _find_port(database: Database, service: ComposeService) -> int:
     return int(flag[1]) if flag else database.port
 
 
-def _format_url(database: Database, nodes: Sequence[ComposeService], file: Path) -> str:
-    """Return the client's URL. The login is that of the first node that has a password: a standby may copy it."""
+def _find_login(database: Database, nodes: Sequence[ComposeService], file: Path) -> Login:
+    """Return the login of the first node that has a password: a standby copies its accounts.
+
+    A password that the Compose file takes from a variable stays a variable, so that the plan can be committed.
+    """
     variables = read_variables(file.parent)
+
+    def read_login(node: ComposeService, fill_in: Callable[[str], str]) -> Login:
+        settings = {name: fill_in(value) for name, value in node.environment.items()}
+        return database.find_login(settings, fill_in(node.command))
+
     logins = []
     for node in nodes:
-        settings = {name: interpolate(value, variables) for name, value in node.environment.items()}
-        logins.append(database.find_login(settings, interpolate(node.command, variables)))
-    return database.format_url(next((login for login in logins if login.password), logins[0]))
+        login = read_login(node, partial(interpolate, variables=variables))
+        symbolic = read_login(node, partial(name_variables, variables=variables))
+        logins.append(replace(login, password=symbolic.password) if symbolic.has_variable else login)
+    return next((login for login in logins if login.password), logins[0])
 
 
 def _format_up(file: Path) -> str:

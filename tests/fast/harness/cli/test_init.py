@@ -1,0 +1,145 @@
+"""`splitbrain init` writes a plan that fits the folder."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.cli import main
+from splitbrain.harness.environments.compose.environment import ComposeEnvironment
+from splitbrain.harness.plan.plan import read_fields
+from splitbrain.harness.runs.resolve import resolve
+from tests.support import ROOT
+
+Output = pytest.CaptureFixture[str]
+PLAN = Path("plan.toml")
+
+
+@pytest.fixture(autouse=True)
+def empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An empty folder, in which every Compose project seems to have three containers."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(ComposeEnvironment, "refused", lambda _self, _options: None)
+    monkeypatch.setattr(ComposeEnvironment, "count", lambda _self, _options: 3)
+    monkeypatch.setattr(ComposeEnvironment, "list_services", lambda _self, _options: ())
+
+
+def init(services: str) -> dict:
+    """Return the options of the plan for these services. The plan must be short, and must be accepted."""
+    Path("compose.yaml").write_text(f"services:\n{services}")
+    assert main(["init"]) == 0
+    assert len(PLAN.read_text().splitlines()) <= 15
+    resolve(read_fields(PLAN))
+    return read_fields(PLAN)["options"]
+
+
+def test_the_plan_for_an_empty_folder_runs(capsys: Output) -> None:
+    assert main(["init"]) == 0
+    assert "  splitbrain run plan.toml\n" in capsys.readouterr().out
+    assert main(["run", "plan.toml", "--seed", "1", "--time-limit", "1", "--nemesis", "none"]) == 0
+
+
+def test_its_last_two_lines_make_it_a_plan_for_a_server() -> None:
+    assert main(["init"]) == 0
+    PLAN.write_text(PLAN.read_text().replace("# server =", "server =").replace("# client =", "client ="))
+    assert resolve(read_fields(PLAN) | {"nemesis": []}).plan.system == "own"
+
+
+@pytest.mark.parametrize(
+    ("service", "address", "url"),
+    [
+        (
+            "{image: 'postgres:17', environment: [POSTGRES_PASSWORD=p@ss]}",
+            "db:5432",
+            "postgresql://postgres:p%40ss@HOST/postgres",
+        ),
+        ("{build: ., ports: ['127.0.0.1:15432:5432/tcp', 22:22]}", "db:5432", "postgresql://postgres@HOST/postgres"),
+        (
+            "{image: mariadb, environment: {MARIADB_ROOT_PASSWORD: 123, MARIADB_DATABASE: a}}",
+            "db:3306",
+            "mysql://root:123@HOST/a",
+        ),
+        ("{image: 'host:5000/valkey/valkey:8', command: --port 7000 --requirepass x}", "db:7000", "redis://:x@HOST"),
+        ("{image: '${ABSENT:-mongo}:8'}", "db:27017", "mongodb://HOST"),
+        ("{image: ours, ports: [{target: 2379, published: 1}]}", "db:2379", "etcd://HOST"),
+    ],
+)
+def test_a_database_gets_a_url(service: str, address: str, url: str) -> None:
+    options = init(f"  db: {service}")
+    assert (options["service"], options["client"]) == (address, url.replace("HOST", "{host}:{port}"))
+
+
+def test_a_password_from_a_variable_stays_out_of_the_plan(monkeypatch: pytest.MonkeyPatch, capsys: Output) -> None:
+    monkeypatch.setenv("DB_SECRET", "hunter2")
+    Path(".env").write_text("DB_NAME=shop\n")
+    options = init("  db: {image: postgres, environment: {POSTGRES_PASSWORD: '${DB_SECRET}', POSTGRES_DB: $DB_NAME}}")
+    assert options["client"] == "postgresql://postgres:$DB_SECRET@{host}:{port}/shop"
+    assert "Export DB_SECRET" in capsys.readouterr().out
+
+
+def test_tools_and_jobs_beside_a_database_are_no_nodes() -> None:
+    options = init("""
+  a: {image: redis, depends_on: {prepare: {condition: service_completed_successfully}}}
+  b: {image: redis}
+  prepare: {image: redis}
+  cluster-init: {image: redis}
+  watcher: {image: redis, command: [redis-sentinel, /etc/s.conf]}
+  shell: {image: redis, profiles: [debug]}
+  browser: {image: rediscommander/redis-commander, ports: ['8081:8081']}
+""")
+    assert options["service"] == "a:6379,b:6379"
+
+
+def test_clients_call_a_web_service_and_faults_hit_its_databases() -> None:
+    options = init("""
+  docs: {image: nginx, ports: ['80:80']}
+  app: {build: ., ports: ['80:4321'], depends_on: [db]}
+  db: {image: postgres}
+  cache: {image: redis}
+""")
+    assert (options["call"], options["hit"]) == ("app:4321", "db,cache")
+    assert options["client"] == "http://{host}:{port}"
+
+
+def test_the_example_service_gets_the_roles_of_its_own_plan() -> None:
+    shutil.copy(ROOT / "examples" / "service" / "docker-compose.yml", ".")
+    assert main(["init"]) == 0
+    options = read_fields(PLAN)["options"]
+    assert (options["call"], options["hit"]) == ("app:8080", "db,standby")
+
+
+@pytest.mark.parametrize(
+    ("service", "function"), [("{image: rabbitmq}", "enqueue"), ("{image: x, expose: [7]}", "write")]
+)
+def test_a_protocol_without_a_url_gets_a_client_program(service: str, function: str) -> None:
+    assert init(f"  a: {service}")["client"] == "python3 client.py"
+    assert function in Path("client.py").read_text()
+
+
+def test_a_client_program_is_added_to_a_plan_that_exists(capsys: Output) -> None:
+    PLAN.write_text("nodes = 1\n")
+    assert main(["init", "--client", "client.mjs", "--workload", "counter"]) == 0
+    assert 'client = "node client.mjs"' in capsys.readouterr().out
+    assert Path("client.mjs").exists()
+    assert PLAN.read_text() == "nodes = 1\n"
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "words", "message"),
+    [
+        ("plan.toml", "nodes = 1", [], "plan.toml exists"),
+        ("client.py", "mine", ["--workload", "set"], "client.py exists"),
+        ("compose.yaml", "services: [", [], "is not valid YAML"),
+        ("compose.yaml", "include: [other.yaml]", [], "has no `services`"),
+        ("notes", "", ["absent.yml"], "absent.yml cannot be read"),
+        ("notes", "", ["--client", "client.rb"], "must end in"),
+        ("notes", "", ["--workload", "regster"], "register"),
+    ],
+)
+def test_a_refusal_changes_no_file(file: str, text: str, words: list[str], message: str, capsys: Output) -> None:
+    Path(file).write_text(text)
+    assert main(["init", *words]) == 254
+    assert message in " ".join(capsys.readouterr().err.split())
+    assert {path.name: path.read_text() for path in Path().iterdir()} == {file: text}
