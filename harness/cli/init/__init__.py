@@ -76,7 +76,7 @@ def _choose_starter(file: Path | None, workload: str | None) -> plans.Starter | 
     starter = plans.Starter(file or usual.file, workload or usual.workload)
     if starter.file.suffix not in plans.INTERPRETERS:
         raise UsageError(
-            f"--client: the name must end in one of {', '.join(plans.INTERPRETERS)}. Translate one for another language."
+            f"--client: the name must end in {', '.join(plans.INTERPRETERS)}. For another language, translate one."
         )
     return starter
 
