@@ -43,9 +43,10 @@ time_limit_s = 20
 """
 REQUESTS: Final = (
     'client = "http://{host}:{port}"',
-    "# Change these to two requests of your service. After -> comes the field of the answer that has the value.",
-    """http_write = 'PUT /items/{key} {"value": {value}}'""",
-    'http_read = "GET /items/{key} -> value"',
+    "# Change these to requests of your service. After -> comes the field of the answer that has the value.",
+    "# Instead of http_append, you can declare http_write, http_cas, http_increment or http_add.",
+    """http_append = 'POST /lists/{key} {"item": {value}}'""",
+    'http_read = "GET /lists/{key} -> items"',
 )
 
 
@@ -227,8 +228,8 @@ def _find_login(database: Database, nodes: Sequence[ComposeService], file: Path)
 
 def _format_up(file: Path) -> str:
     if file == find_compose_file(Path()):
-        return "docker compose up -d --wait"
-    return shlex.join(["docker", "compose", "-f", str(file), "up", "-d", "--wait"])
+        return "docker compose up -d --build"
+    return shlex.join(["docker", "compose", "-f", str(file), "up", "-d", "--build"])
 
 
 def _join_names(services: Sequence[ComposeService]) -> str:
