@@ -12,14 +12,14 @@ from splitbrain.harness.cli.init import plans
 from splitbrain.harness.cli.init.compose_file import find_compose_file
 from splitbrain.harness.cli.init.system_file import write_system
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.workloads.starters import format_starter
+from splitbrain.workloads.starters import LANGUAGES, format_starter
 
 DESCRIPTION: Final = """Write plan.toml, a short test for what is in this folder. In a Compose file,
 this finds the databases and the web service. It overwrites no file."""
 EXAMPLES: Final = """examples:
-  splitbrain init                      a plan, for the Compose file if there is one
+  splitbrain init                      a plan for this folder
   splitbrain init deploy/compose.yaml  a plan for this Compose file
-  splitbrain init --client client.mjs  a plan, and a client program to fill in
+  splitbrain init --client client.mjs  a plan, and a client program
   splitbrain init my-store             no plan, but a whole system in Python
 """
 
@@ -55,6 +55,8 @@ def main(argv: Sequence[str]) -> int:
             f"Wrote {starter.file}. Fill in its functions, and name it in the options of {plans.PLAN_FILE}:\n\n"
             f"  {starter.format_option()}\n"
         )
+        for command in starter.list_build_commands():
+            sys.stdout.write(f"\nBuild it with: {command}\n")
         return 0
 
     compose_file = Path(args.subject) if args.subject else find_compose_file(Path())
@@ -63,7 +65,8 @@ def main(argv: Sequence[str]) -> int:
     if draft.starter:
         files[str(draft.starter.file)] = format_starter(draft.starter.workload, draft.starter.file.suffix)
     _write_new_files(files)
-    commands = "".join(f"  {command}\n" for command in draft.commands)
+    builds = draft.starter.list_build_commands() if draft.starter else []
+    commands = "".join(f"  {command}\n" for command in [*builds, *draft.commands])
     sys.stdout.write(f"Wrote {' and '.join(files)}. {draft.advice}\n\n{commands}")
     return 0
 
@@ -74,10 +77,8 @@ def _choose_starter(file: Path | None, workload: str | None) -> plans.Starter | 
         return None
     usual = plans.Starter()
     starter = plans.Starter(file or usual.file, workload or usual.workload)
-    if starter.file.suffix not in plans.INTERPRETERS:
-        raise UsageError(
-            f"--client: the name must end in {', '.join(plans.INTERPRETERS)}. For another language, translate one."
-        )
+    if starter.file.suffix not in LANGUAGES:
+        raise UsageError(f"--client: the name must end in {', '.join(LANGUAGES)}. For another language, translate one.")
     return starter
 
 

@@ -43,7 +43,7 @@ class ComposeService:
     has_dependencies: bool
 
 
-class _Loader(yaml.SafeLoader):  # type: ignore[misc]
+class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no type hints
     """Reads `22:22` as Compose does. In YAML 1.1, it is a number in base 60."""
 
 

@@ -23,8 +23,8 @@ from splitbrain.harness.cli.init.compose_file import (
 from splitbrain.harness.cli.init.databases import DATABASES, Database, Login, find_database
 
 PLAN_FILE: Final = "plan.toml"
-INTERPRETERS: Final = {".py": "python3", ".mjs": "node", ".go": "go run"}
-"""How a client program is started, by the suffix of its file."""
+INTERPRETERS: Final = {".py": "python3", ".mjs": "node"}
+"""How a client program is started, by the suffix of its file. One in Go is compiled first."""
 RUN: Final = f"splitbrain run {PLAN_FILE}"
 HTTP_PORTS: Final = (80, 3000, 4000, 5000, 8000, 8080, 8081, 8888, 9000)
 TOOLS: Final = re.compile(r"admin|grafana|prometheus|jaeger|mailhog|minio|-(exporter|express|ui|commander)$")
@@ -59,7 +59,15 @@ class Starter:
 
     def format_option(self) -> str:
         """Return the line of a plan that names it."""
-        return f"client = {_quote(f'{INTERPRETERS[self.file.suffix]} {shlex.quote(str(self.file))}')}"
+        if self.file.suffix in INTERPRETERS:
+            words = [INTERPRETERS[self.file.suffix], str(self.file)]
+        else:
+            words = [f"./{self.file.stem}"]
+        return f"client = {_quote(shlex.join(words))}"
+
+    def list_build_commands(self) -> list[str]:
+        """Return the commands that must run before the plan."""
+        return [] if self.file.suffix in INTERPRETERS else [shlex.join(["go", "build", str(self.file)])]
 
     def format_workload(self) -> str:
         """Return the line of a plan that chooses its workload. Most queues may deliver a message twice."""
