@@ -108,6 +108,8 @@ dist: setup ## build the wheel and the source archive into dist/
 	rm -rf dist
 	$(BIN)/python -c 'import setuptools.build_meta as backend; backend.build_sdist("dist")'
 	$(PIP) wheel --quiet --no-build-isolation --no-deps --wheel-dir dist dist/*.tar.gz
+	@# Python would read its entry points from this folder, even after they have changed.
+	rm -rf splitbrain.egg-info
 
 lock: develop ## update the lock files from pyproject.toml, keeping versions if possible (LOCK=--upgrade upgrades all)
 	@$(BIN)/python -c 'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["build-system"]["requires"], sep="\n")' \
