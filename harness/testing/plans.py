@@ -18,7 +18,7 @@ from splitbrain.harness.plan.plan import Fields
 from splitbrain.harness.publishing.keep import begin_run, keep
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.processor_limit import choose_limit_s
+from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly
 from splitbrain.harness.runs.resolve import Test, require_available, resolve
 
 if TYPE_CHECKING:
@@ -53,13 +53,18 @@ def run_plan(
         if finished.history is None:
             return finished
         # Most simulated runs are never looked at, and the seed gives the same run again.
-        return replace(finished, find_folder=cache(lambda: _execute_and_keep(test, default_store()).run.path))
+        return replace(finished, find_folder=cache(lambda: _repeat_in_default_store(test)))
     with scratch_folder(in_memory=False) as folder:
         finished = execute(test, folder)
         if finished.result.outcome == "valid":
             return finished
         kept = keep(finished, default_store()).run
     return replace(finished, run=kept).kept_in(kept.path)
+
+
+def _repeat_in_default_store(test: Test) -> Path:
+    with discard_quietly():  # else pytest blames the caller for the sockets that simulated servers leave open
+        return _execute_and_keep(test, default_store()).run.path
 
 
 def _execute_and_keep(test: Test, store: Path) -> FinishedRun:
