@@ -40,23 +40,25 @@ class LoadDraws:
                 self._crowds[Column(name="concurrency", value=str(plan.concurrency * factor))] = weight
 
     def choose(
-        self, picks: Picks, *, needs_writes: bool, is_race: bool = False
+        self, picks: Picks, *, needs_writes: bool, is_race: bool = False, is_plain: bool = False
     ) -> tuple[dict[str, float], list[Column], list[Column]]:
         """Choose a load. A round that `needs_writes`, as for a snapshot, gets no rate below the usual one.
 
-        A race gets a rate above it.
+        A race gets a rate above it. A plain round gets the most frequent load, which leaves time for recoveries.
 
         Returns:
             The fields of the plan that it sets, its values, and those of them that go without saying.
         """
         fields: dict[str, float] = {}
         columns = []
-        crowds = self._crowds
+        crowds = _select_heaviest(self._crowds) if is_plain else self._crowds
         if self._rates:
             lowest = self._usual_rate if needs_writes else 0.0
             rates = {rate: weight for rate, weight in self._rates.items() if _get_number(rate) >= lowest}
             if is_race:
                 rates = {rate: weight for rate, weight in rates.items() if _get_number(rate) > self._usual_rate}
+            if is_plain:
+                rates = _select_heaviest(rates)
             rate = picks.choose(rates or self._rates)
             fields["rate"] = float(rate.value)
             columns.append(rate)
@@ -71,6 +73,10 @@ class LoadDraws:
     def list_columns(self) -> list[Column]:
         """List each rate and each number of clients, in rising order."""
         return [*sorted(self._rates, key=_get_number), *sorted(self._crowds, key=_get_number)]
+
+
+def _select_heaviest(weights: dict[Column, float]) -> dict[Column, float]:
+    return {column: weight for column, weight in weights.items() if weight == max(weights.values())}
 
 
 def _get_number(column: Column) -> float:

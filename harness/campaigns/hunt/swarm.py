@@ -228,7 +228,7 @@ class Swarm:
         plan, settings = self._settings.choose(reopen(test.plan, self._typed_options), avoided, picks)
         needs_writes = bool(crashes) or self.faults.has_lag(fault_names)
         load, load_values, usual_load_values = self._loads.choose(
-            picks, needs_writes=needs_writes, is_race=is_race(picks)
+            picks, needs_writes=needs_writes, is_race=is_race(picks), is_plain=is_plain
         )
 
         changes: dict[str, Any] = {"seed": seed, "time_limit_s": length_s, **load}
