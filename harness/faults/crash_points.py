@@ -114,6 +114,8 @@ class CrashPoints:
         self._injecting: CrashPoint | None = None
         self._resting_until_ns = 0
         self._pausing_until_ns = 0
+        self._is_lifting_crash = False
+        self._busy_since_ns: int | None = None  # of the nemesis
         self._audit: Literal["none", "due", "running"] = "none"  # of the last crash
         self._nodes: Sequence[str] = ()
         self._armed_on: dict[str, Mapping[int, Trigger]] = {}  # by node, the points that its tracer has got
@@ -143,7 +145,13 @@ class CrashPoints:
         """Follow what the nemesis does, and whether the cluster acknowledges writes."""
         if op.type == "ok" and may_write(op):
             self._resting_until_ns = min(self._resting_until_ns, self._ns_from_now(REST_S))
-        if op.process != NEMESIS or not op.f.startswith("start-"):
+        if op.process != NEMESIS:
+            return
+        if op.f.startswith(("start-", "stop-")):
+            self._busy_since_ns = self._now_ns() if op.type == "invoke" else None
+        if op.f.startswith("stop-"):
+            self._note_lifting(op)
+        if not op.f.startswith("start-"):
             return
         if op.type == "invoke":
             self._note_injection_begun(op.value["planned"])
@@ -154,6 +162,13 @@ class CrashPoints:
                 self._pausing_until_ns = self._ns_from_now(self._pause_s)
                 self._audit = "due"
             self._injecting.settled.set()
+
+    def _note_lifting(self, op: Op) -> None:
+        """Begin the rest anew when a crashed server has been started, however long that took."""
+        if op.type == "invoke":
+            self._is_lifting_crash = op.value.get("planned") in self._points
+        elif self._is_lifting_crash:
+            self._resting_until_ns = self._ns_from_now(REST_S_MAX)
 
     def note_audit(self, is_running: bool) -> None:
         """Let the first audit after a crash end before the next crash, whose repair could hide what this one did."""
@@ -219,9 +234,13 @@ class CrashPoints:
             return False
         if point.needs_cause:
             return self._now_ns() >= point.armed_ns
-        if self._audit == "running":
+        if self._audit == "running" or (self._is_nemesis_slow() and point is not self._injecting):
             return False
         return self._now_ns() >= max(point.armed_ns, self._resting_until_ns, self._pausing_until_ns)
+
+    def _is_nemesis_slow(self) -> bool:
+        """Whether it has been busy for longer than a hold. It may be waiting for the very server that would be held."""
+        return self._busy_since_ns is not None and self._now_ns() - self._busy_since_ns >= HOLD_S * 1e9
 
     async def _fire(self, index: int, node: str) -> None:
         """Offer a held server to the nemesis. Another node that has reached the same point stays held meanwhile."""

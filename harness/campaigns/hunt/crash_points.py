@@ -184,10 +184,13 @@ class CrashPointCatalog:
         return {point: self._weigh_place(point) / (1 + rank / LISTED_MAX) for rank, point in enumerate(points)}
 
     def weigh_names(self, phase: str) -> dict[Point, float]:
-        """Return the weight of each place at which a name is known to appear in a phase, however often it does."""
+        """Return the weight of each place at which a name is known to appear in a phase, however often it does.
+
+        Another phase has only its own places. A call that serving nodes make too would mostly come before them.
+        """
         weights = {}
         for point in self._list_rarest():
-            if point.phase == phase and point.event in NAMING_CALLS:
+            if point.phase == phase and point.event in NAMING_CALLS and not self._is_borrowed(point):
                 weights[point] = self._weigh_place(point)
         return weights
 
@@ -195,9 +198,13 @@ class CrashPointCatalog:
         weight = CALL_WEIGHTS[point.event]
         if TEMPORARY.search(point.file) and point.event != "rename":
             weight *= TEMPORARY_SHARE
-        if point.phase != SERVING and point._replace(phase=SERVING) in self._points:
+        if self._is_borrowed(point):
             weight *= ORDINARY_SHARE
         return weight
+
+    def _is_borrowed(self, point: Point) -> bool:
+        """Whether it is a call of another phase that servers also make while they serve."""
+        return point.phase != SERVING and point._replace(phase=SERVING) in self._points
 
     def list_files(self, event: str, phase: str) -> tuple[str, ...]:
         """List the files on which servers are known to make a call in a phase, or while they serve."""

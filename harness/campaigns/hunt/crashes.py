@@ -44,8 +44,8 @@ SIMULATED_CRASH_EVERY: Final = 3
 RARE_CRASHES: Final = 4
 """How many crashes of a round are at rare calls of serving nodes. One more is at a frequent call."""
 REAL_RARE_CRASHES: Final = 8
-FREQUENT_ON_ONE_NODE: Final = 3
-"""A real single node gets this many at frequent calls. No replica hides an answer that it sends before its sync."""
+SYNCS_ON_ONE_NODE: Final = 5
+"""A real single node gets this many at frequent syncs. No replica hides an answer that it sends too early."""
 OFFERS_MAX: Final = 3
 """A name that did not appear in so many rounds which waited for it no longer comes first."""
 KNOWN_FINDING_TURNS: Final = 2
@@ -63,6 +63,7 @@ class CrashDraws:
     """The crashes of all rounds of one hunt.
 
     Args:
+        usual_nodes: The size of most rounds.
         spares_majority: Whether only one node may be down at a time. Rounds with crashes then have no episodes.
 
     Attributes:
@@ -72,7 +73,13 @@ class CrashDraws:
     """
 
     def __init__(
-        self, kinds: Sequence[str], balancer: Balancer, *, is_simulated: bool = False, spares_majority: bool = False
+        self,
+        kinds: Sequence[str],
+        balancer: Balancer,
+        *,
+        usual_nodes: int = 1,
+        is_simulated: bool = False,
+        spares_majority: bool = False,
     ) -> None:
         self.kinds = list(kinds)
         self.catalog = CrashPointCatalog([event for event in CALL_WEIGHTS if event != CREATE or not is_simulated])
@@ -80,6 +87,7 @@ class CrashDraws:
         self._balancer = balancer
         self._is_simulated = is_simulated
         self._spares_majority = spares_majority
+        self._usual_nodes = usual_nodes
         self._has_asked_for_one_node = False
         self._offers: Counter[Point] = Counter()  # how many rounds have got a point as an untried one
         self._tried: set[Point] = set()  # where a server has crashed just after the call
@@ -89,7 +97,7 @@ class CrashDraws:
         every = SIMULATED_CRASH_EVERY if self._is_simulated else CRASH_EVERY
         return bool(self.kinds) and (round_number - FIRST_CRASH_ROUND) % every == 0
 
-    def choose_setup(self, round_number: int, usual_nodes: int, *, may_resize: bool) -> tuple[bool, int | None]:
+    def choose_setup(self, round_number: int, *, may_resize: bool) -> tuple[bool, int | None]:
         """Return whether a round is to have the plain workload, and its number of nodes; None for any.
 
         A crash harms only the last writes, and unusual workloads make few, or overwrite them at once. So the first real
@@ -99,7 +107,7 @@ class CrashDraws:
             return False, None
         earlier = (round_number - FIRST_CRASH_ROUND) // CRASH_EVERY
         if not earlier:
-            return True, usual_nodes
+            return True, self._usual_nodes
         if may_resize and not self._has_asked_for_one_node:
             self._has_asked_for_one_node = True
             return True, 1
@@ -128,13 +136,17 @@ class CrashDraws:
         picks.append(CRASH_POINTS)
         rare_count = RARE_CRASHES if self._is_simulated else REAL_RARE_CRASHES
         crashes = self._choose_in_phase(SERVING, rare_count, promised_kinds)
-        frequent_count = FREQUENT_ON_ONE_NODE if nodes == 1 and not self._is_simulated else 1
-        for number in range(frequent_count):
-            crashes.insert(1 + 2 * number, self._choose_crash(self.catalog.weigh_frequent(), promised_kinds))
+        if nodes == 1 and not self._is_simulated:
+            for number in range(SYNCS_ON_ONE_NODE):
+                crashes.insert(1 + 2 * number, self._choose_at_frequent_sync(promised_kinds))
+        else:
+            crashes.insert(1, self._choose_crash(self.catalog.weigh_frequent(), promised_kinds))
         if self._spares_majority:
             return crashes, []
 
         causes = find_causes(episodes, is_simulated=self._is_simulated)
+        if nodes == 1 and self._usual_nodes > 1:  # such rounds are few, and the others have time for maintenance
+            causes = {phase: causes[phase] for phase in causes if not self._is_maintenance(phase)}
         chosen_episodes = []
         for phase in self._choose_phases(causes):
             _, episode = self._balancer.choose({(phase, name): 1.0 for name in causes[phase]}, [])
@@ -164,6 +176,18 @@ class CrashDraws:
     def _choose_crash(self, points: Mapping[Point, float], kinds: Collection[str]) -> Crash:
         point = self._balancer.choose(points, [])
         return self._balancer.choose(self._weigh_crashes(point, kinds), [])
+
+    def _choose_at_frequent_sync(self, kinds: Collection[str]) -> Crash:
+        """Choose a crash that loses what a frequent sync was about to save, if one of the kinds can."""
+        frequent = self.catalog.weigh_frequent()
+        point = self._balancer.choose(
+            {point: frequent[point] for point in frequent if point.event == "sync"} or frequent, []
+        )
+        weights = self._weigh_crashes(point, kinds)
+        losing = [
+            crash for crash in weights if crash.trigger.when == "before" and find_fault(crash.kind).loses_unsynced
+        ]
+        return self._balancer.choose({crash: weights[crash] for crash in losing} or weights, [])
 
     def _weigh_crashes(self, point: Point, kinds: Collection[str]) -> dict[Crash, float]:
         weights = weigh_crashes(point, kinds)

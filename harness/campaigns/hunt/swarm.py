@@ -140,7 +140,11 @@ class Swarm:
         self._settings = SettingDraws(self.test, self.plan, self._typed_options)
         self._loads = LoadDraws(self.test, self.choose_length_s(), fields)
         self._crashes = CrashDraws(
-            self._list_crash_kinds(), self._balancer, is_simulated=is_simulated, spares_majority=self._spares_majority
+            self._list_crash_kinds(),
+            self._balancer,
+            usual_nodes=self.plan.nodes,
+            is_simulated=is_simulated,
+            spares_majority=self._spares_majority,
         )
         self._rounds = 0
 
@@ -201,7 +205,7 @@ class Swarm:
         picks = Picks(self._balancer, random, is_plain=self._rounds == 1)
         # Until real servers have worked, a failure with another size could as well be a mistake in their command.
         may_resize = self._has_served or self.test.environment.is_simulated
-        is_plain, nodes = self._crashes.choose_setup(self._rounds, self.plan.nodes, may_resize=may_resize)
+        is_plain, nodes = self._crashes.choose_setup(self._rounds, may_resize=may_resize)
         test, setup_values, usual_values = self._setups.choose(
             picks, may_resize=may_resize, is_plain=is_plain, nodes=nodes
         )
@@ -219,7 +223,7 @@ class Swarm:
         if self.faults.uses_episodes or not crashes:
             fault_names = self.faults.choose(test, fault_names, count, picks, has_crashes=bool(crashes))
         kinds = self.faults.find_kinds(fault_names) | {crash.kind for crash in crashes}
-        conditions = self.faults.choose_conditions(test, kinds, picks, has_crashes=bool(crashes))
+        conditions = [] if is_plain else self.faults.choose_conditions(test, kinds, picks, has_crashes=bool(crashes))
 
         # The servers and the clients.
         avoided = self._crashes.catalog.find_settings_without(crashes)

@@ -129,6 +129,17 @@ def test_the_next_crash_waits_for_the_audit_of_the_last_one_and_for_no_later_aud
     assert [seconds for seconds, f, _ in announced if f == TRIGGERED][:2] == [1.0, 4.1]
 
 
+def test_no_server_is_held_while_the_nemesis_waits_for_a_long_operation():
+    async def nemesis(points, files):
+        defragment = Op(process=NEMESIS, type="invoke", f="start-defragment", value={"planned": 7})
+        points.on_event(defragment)
+        await asyncio.sleep(5)
+        points.on_event(defragment.ok())
+        await asyncio.sleep(0.2)
+
+    assert run_with_nemesis(nemesis)[0] == (5.0, TRIGGERED, "n1")
+
+
 def test_a_busy_nemesis_loses_the_server_and_gets_a_later_call():
     async def nemesis(points, files):
         await asyncio.sleep(1.7)
