@@ -145,8 +145,9 @@ class CrashDraws:
             return crashes, []
 
         causes = find_causes(episodes, is_simulated=self._is_simulated)
-        if nodes == 1 and self._usual_nodes > 1:  # such rounds are few, and the others have time for maintenance
-            causes = {phase: causes[phase] for phase in causes if not self._is_maintenance(phase)}
+        if nodes == 1 and self._usual_nodes > 1 and not self._is_simulated:
+            # Such rounds are few, and the others have time for the other phases.
+            causes = {phase: causes[phase] for phase in causes if phase == START}
         chosen_episodes = []
         for phase in self._choose_phases(causes):
             _, episode = self._balancer.choose({(phase, name): 1.0 for name in causes[phase]}, [])
