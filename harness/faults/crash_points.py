@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from typing import Final, Literal
 
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.fault import on_each_node
 from splitbrain.harness.faults.phases import NodePhases
 from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
@@ -114,7 +115,9 @@ class CrashPoints:
         self._injecting: CrashPoint | None = None
         self._resting_until_ns = 0
         self._pausing_until_ns = 0
-        self._is_lifting_crash = False
+        self._rest_s = REST_S
+        self._faults = faults
+        self._lifting: int | None = None  # the index of the fault that the nemesis has last begun to lift
         self._busy_since_ns: int | None = None  # of the nemesis
         self._audit: Literal["none", "due", "running"] = "none"  # of the last crash
         self._nodes: Sequence[str] = ()
@@ -144,7 +147,7 @@ class CrashPoints:
     def on_event(self, op: Op) -> None:
         """Follow what the nemesis does, and whether the cluster acknowledges writes."""
         if op.type == "ok" and may_write(op):
-            self._resting_until_ns = min(self._resting_until_ns, self._ns_from_now(REST_S))
+            self._resting_until_ns = min(self._resting_until_ns, self._ns_from_now(self._rest_s))
         if op.process != NEMESIS:
             return
         if op.f.startswith(("start-", "stop-")):
@@ -160,14 +163,17 @@ class CrashPoints:
                 self._injecting.armed_ns = None
                 self._resting_until_ns = self._ns_from_now(REST_S_MAX)
                 self._pausing_until_ns = self._ns_from_now(self._pause_s)
+                self._rest_s = REST_S
                 self._audit = "due"
             self._injecting.settled.set()
 
     def _note_lifting(self, op: Op) -> None:
-        """Begin the rest anew when a crashed server has been started, however long that took."""
+        """Begin a rest when a crashed server has been started, however long that took."""
         if op.type == "invoke":
-            self._is_lifting_crash = op.value.get("planned") in self._points
-        elif self._is_lifting_crash:
+            self._lifting = op.value.get("planned")
+        elif self._lifting is not None and find_fault(self._faults[self._lifting].kind).facts.crashes:
+            # The next episode comes soon after the first write. So its own crashes leave no time for more.
+            self._rest_s = REST_S if self._lifting in self._points else 0.0
             self._resting_until_ns = self._ns_from_now(REST_S_MAX)
 
     def note_audit(self, is_running: bool) -> None:
