@@ -29,6 +29,7 @@ class TracedFiles:
             question[number] = {
                 "event": point.event,
                 "file": point.glob,
+                "only_new": point.only_new,
                 "besides": point.excluded_globs,
                 "when": point.when,
                 "count": point.count,

@@ -149,6 +149,7 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
         when: For a disk event: whether the fault strikes before or after the call.
         phase: Only events of a node in this phase count: "start", "serving", "catch-up", or the kind of a fault that is
             a phase, such as "stop" or "etcd-defragment". "" for any. Another fault of the plan must cause it.
+        only_new: For a disk event: whether only a node's first such call on each name counts, ignoring numbers.
         besides: For a disk event: files that do not count, written like `file`. A hunt lists those that it knows.
     """
 
@@ -159,6 +160,7 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
     file: str = ""
     when: Literal["before", "after"] = "before"
     phase: str = ""
+    only_new: bool = False
     besides: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
@@ -206,7 +208,7 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
             moment = "at"
         if not self.is_file_call:
             return f'{moment} the event "{self.event}"{phase}'
-        special_names = {"": "a file of a new name" if self.besides else "a file", ".": "the data folder"}
+        special_names = {"": "a file of a new name" if self.only_new else "a file", ".": "the data folder"}
         file = special_names.get(self.file, f"`{self.file}`")
         return f"{moment} {file} is {FILE_CALLS[self.event]}{phase}"
 

@@ -216,6 +216,11 @@ class CrashPointCatalog:
         return point in self._points and self._points[point].count <= SELDOM_MAX
 
     @property
+    def has_frequent_sync(self) -> bool:
+        """Whether serving nodes are known to sync a file all the time."""
+        return any(point.event == "sync" and self._is_frequent(point) for point in self._points)
+
+    @property
     def is_empty(self) -> bool:
         """Whether no call is known yet."""
         return not self._points

@@ -124,6 +124,8 @@ class CrashDraws:
     ) -> tuple[list[Crash], list[str]]:
         """Choose the crashes of a round, and the episodes that go with them; neither for most rounds.
 
+        A round that gets crashes and no episodes is to have no other faults.
+
         Args:
             round_number: From 1.
             promised_kinds: Those of `kinds` under which the round's test promises something.
@@ -147,6 +149,8 @@ class CrashDraws:
         causes = find_causes(episodes, is_simulated=self._is_simulated)
         if nodes == 1 and self._usual_nodes > 1 and not self._is_simulated:
             # Such rounds are few, and the others have time for the other phases.
+            if self.catalog.has_frequent_sync:  # then crashes are sure to come, and each causes a start
+                return [*crashes, *self._choose_in_phase(START, CRASHES_PER_PHASE, promised_kinds)], []
             causes = {phase: causes[phase] for phase in causes if phase == START}
         chosen_episodes = []
         for phase in self._choose_phases(causes):
@@ -199,10 +203,14 @@ class CrashDraws:
         at_new_names = []
         crashes = []
         if not self._is_simulated:
-            at_new_names = [self._crash_at_new_name(event, phase, kinds) for event in NAMING_CALLS]
+            at_new_names = [
+                self._limit_to_new(self._crash_after(Point(event, "", phase), kinds)) for event in NAMING_CALLS
+            ]
             crashes = [self._crash_after(point, kinds) for point in self._offer_untried(phase, count)]
         points = self.catalog.weigh_rare(phase)
         crashes += [self._choose_crash(points, kinds) for _ in range(count - len(crashes))]
+        if phase not in PHASES and not self._is_simulated:  # or a call of the serving node would come first
+            crashes = [crash if crash.trigger.file else self._limit_to_new(crash) for crash in crashes]
         return [*at_new_names, *crashes]
 
     def _offer_untried(self, phase: str, count: int) -> list[Point]:
@@ -220,10 +228,10 @@ class CrashDraws:
         self._balancer.count_turn(crash)
         return crash
 
-    def _crash_at_new_name(self, event: str, phase: str, kinds: Collection[str]) -> Crash:
-        crash = self._crash_after(Point(event, "", phase), kinds)
-        trigger = msgspec.structs.replace(crash.trigger, besides=self.catalog.list_files(event, phase))
-        return replace(crash, trigger=trigger)
+    def _limit_to_new(self, crash: Crash) -> Crash:
+        """Let a crash at any file wait for one that neither its node nor an earlier round knows."""
+        known = self.catalog.list_files(crash.point.event, crash.point.phase)
+        return replace(crash, trigger=msgspec.structs.replace(crash.trigger, only_new=True, besides=known))
 
     def plan(self, crashes: Sequence[Crash], length_s: float, random: Random) -> list[PlannedFault]:
         """Arm the crashes one after another, so that the cluster can take new writes between them."""
@@ -252,7 +260,7 @@ class CrashDraws:
             if crash.trigger.phase:
                 is_early.append(crash.trigger.phase != START)  # every crash causes a start, but no other phase
                 continue
-            is_seldom = bool(crash.trigger.besides) or self.catalog.is_seldom(crash.point)
+            is_seldom = crash.trigger.only_new or self.catalog.is_seldom(crash.point)
             is_early.append(is_seldom and crash.point not in armed and not self._is_simulated)
             armed.add(crash.point)
         return is_early

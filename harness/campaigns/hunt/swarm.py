@@ -220,7 +220,7 @@ class Swarm:
         for name in fault_names:
             self._balancer.count_turn(name)
         count = lengths.count_faults(self.profile, self._rounds, length_s, is_long=self._has_long_rounds)
-        if self.faults.uses_episodes or not crashes:
+        if fault_names or not crashes:
             fault_names = self.faults.choose(test, fault_names, count, picks, has_crashes=bool(crashes))
         kinds = self.faults.find_kinds(fault_names) | {crash.kind for crash in crashes}
         conditions = [] if is_plain else self.faults.choose_conditions(test, kinds, picks, has_crashes=bool(crashes))

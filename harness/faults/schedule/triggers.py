@@ -29,6 +29,7 @@ from splitbrain.harness.plan.script import (
     PHASES,
     PlannedFault,
     Trigger,
+    mask_numbers,
 )
 
 ELECTED: Final = "elected"
@@ -75,6 +76,8 @@ class TriggerWatch:
         for index, fault in enumerate(faults):
             if fault.after is not None:
                 self._triggers.append(_TriggerCount(index=index, fault=fault, trigger=fault.after))
+        self._awaits_new_names = any(waiting.trigger.only_new for waiting in self._triggers)
+        self._known_calls: set[tuple[str, str, str]] = set()
         self._patterns = {event: re.compile(pattern) for event, pattern in events.items()}
         self._announce = announce
         self._now_ns = now_ns
@@ -134,8 +137,11 @@ class TriggerWatch:
     def _count_event(self, event: str, node: str, path: str = "") -> None:
         if self._is_over:
             return
+        is_new = self._awaits_new_names and self._note_call(event, node, path)
         for waiting in self._triggers:
             trigger = waiting.trigger
+            if trigger.only_new and not is_new:
+                continue
             awaited = trigger.event if trigger.when == "before" else f"{trigger.event} done"
             if event != awaited or not trigger.matches_node(node, self.leader):
                 continue
@@ -148,6 +154,13 @@ class TriggerWatch:
             waiting.count += 1
             if waiting.count == trigger.count:
                 self._fire(waiting, node)
+
+    def _note_call(self, event: str, node: str, path: str) -> bool:
+        """Return whether it is the node's first such call on a file of this name."""
+        call = (event, node, mask_numbers(path))
+        is_new = call not in self._known_calls
+        self._known_calls.add(call)
+        return is_new
 
     def _fire(self, waiting: _TriggerCount, node: str) -> None:
         if self._try_strike(waiting.fault, waiting.trigger, node):

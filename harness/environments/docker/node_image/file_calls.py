@@ -83,16 +83,17 @@ class FileCall(NamedTuple):
 def lock_state(path: str) -> Iterator[dict[str, Any]]:
     """Lock and load the state of a node, and write it back if the block changes it.
 
-    points:   by id, each armed crash point: its event, file (a glob), besides (globs), when and count
+    points:   by id, each armed crash point: its event, file (a glob), besides (globs), only_new, when and count
     matches:  by id, how many calls have matched so far
     held:     the ids of those at which a thread is held
     hold:     until when a sync has to wait for a power failure, on the monotonic clock, and whether one does
     seen:     by "event file", how many calls succeeded
+    known:    the same names, which `count` does not reset
     """
     with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "r+b", buffering=0) as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         before = file.read()
-        state = json.loads(before or '{"points": {}, "matches": {}, "held": [], "seen": {}}')
+        state = json.loads(before or '{"points": {}, "matches": {}, "held": [], "seen": {}, "known": []}')
         yield state
         after = json.dumps(state).encode().ljust(len(before))  # padded, since truncating is slow
         if after != before:
@@ -230,11 +231,15 @@ def record_call(state: dict[str, Any], call: FileCall, when: str) -> str | None:
     name = f"{call.event} {call.file}"
     if when == "after" and (name in seen or len(seen) < NAMES_MAX):
         seen[name] = seen.get(name, 0) + 1
+    is_new = name not in state["known"] and len(state["known"]) < NAMES_MAX
+    if when == "after" and is_new:
+        state["known"].append(name)
     holding_point = None
     for point, trigger in state["points"].items():
         if trigger["event"] != call.event or trigger["when"] != when or not fnmatchcase(call.file, trigger["file"]):
             continue
-        if any(fnmatchcase(call.file, glob) for glob in trigger["besides"]):
+        is_excluded = any(fnmatchcase(call.file, glob) for glob in trigger["besides"])
+        if is_excluded or (trigger["only_new"] and not is_new):
             continue
         matches = state["matches"].get(point, 0) + 1
         state["matches"][point] = matches

@@ -9,7 +9,14 @@ import pytest
 
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.environments.docker.node_image import FOLDER
-from splitbrain.harness.environments.docker.node_image.file_calls import EVENTS, THREAD_STARTS, FileCall, StraceParser
+from splitbrain.harness.environments.docker.node_image.file_calls import (
+    EVENTS,
+    THREAD_STARTS,
+    FileCall,
+    StraceParser,
+    lock_state,
+    record_call,
+)
 from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.catalogue import find_fault, validate_faults
 from splitbrain.harness.faults.crash_points import GATHER_S, HOLD_S, REST_S, REST_S_MAX, CrashPoints
@@ -168,6 +175,15 @@ def test_a_fault_that_cannot_strike_at_its_call_waits_for_the_next(index):
 def in_hex(path):
     """Quote a path as `strace -xx` does."""
     return '"' + "".join(f"\\x{byte:02x}" for byte in path.encode()) + '"'
+
+
+def test_a_crash_point_for_new_names_passes_those_that_its_node_knows_and_those_that_it_excludes(tmp_path):
+    point = {"event": "create", "file": "*", "besides": ["lock*"], "only_new": True, "when": "after", "count": 1}
+    with lock_state(str(tmp_path / "state")) as state:
+        record_call(state, FileCall("create", "log.#"), "after")
+        state["points"] = {"0": point}
+        held = [record_call(state, FileCall("create", file), "after") for file in ("log.#", "lock", "db", "db")]
+    assert held == [None, None, "0", None]
 
 
 def test_the_filter_in_containers_reports_the_calls_that_the_tracer_follows():
