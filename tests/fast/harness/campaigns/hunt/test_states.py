@@ -55,7 +55,8 @@ def test_a_crash_waits_from_the_beginning_for_a_name_that_no_round_has_seen():
     draws.catalog.learn([FileOperation("create", "log.#", 50)], ())
     crashes, _ = draws.choose(2, KINDS, EPISODES, [], nodes=3)
     faults = draws.plan(crashes, 30.0, Streams(1).stream("crashes"))
-    [trigger] = [fault.after for fault in faults if not fault.at_s and not fault.after.phase]
+    trigger, at_rename = [fault.after for fault in faults if not fault.at_s and not fault.after.phase]
+    assert at_rename.event == "rename"
     assert trigger.describe() == "just after a file of a new name is created"
     assert trigger.matches_file("topic-7")
     assert not trigger.matches_file("log.1f")
