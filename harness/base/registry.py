@@ -85,7 +85,7 @@ def load(group: str, name: str) -> Any:
 def _find_raising_driver(error: Exception) -> str:
     """Return the driver whose own code has raised an error; "" if none has."""
     for frame, _ in traceback.walk_tb(error.__traceback__):
-        package = frame.f_globals.get("__name__", "").partition(".")[0]
+        package = str(frame.f_globals.get("__name__")).partition(".")[0]
         if package in DRIVERS:
             return package
     return ""
