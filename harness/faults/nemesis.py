@@ -278,7 +278,9 @@ class FaultNemesis:
         # A fault that aims at another role, while other faults are active, keeps their stand-in.
         if runner.context.target == LEADER or not others:
             self._stand_in_index += 1
-        nodes = self._hit_nodes
+        # An application has no leader, so the services behind it stand in.
+        behind = self._cluster.uncalled - self._cluster.unlinked
+        nodes = [node for node in self._hit_nodes if node in behind] or self._hit_nodes
         return nodes[self._stand_in_index % len(nodes)]
 
     def _choose_shard(self, fault: PlannedFault, shards: Sequence[Shard]) -> Shard:

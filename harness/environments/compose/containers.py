@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import AsyncIterator, Mapping, Sequence, Set
 from datetime import datetime
 from functools import partial
 from itertools import compress
@@ -38,7 +38,7 @@ from splitbrain.harness.environments.ssh_connection import CompletedCommand
 from splitbrain.harness.history.servers import KILLED, Limit, Overrun, ServerExit
 from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
-from splitbrain.harness.interfaces.protocols import Cluster, Net, Processes, ProcessState
+from splitbrain.harness.interfaces.protocols import Cluster, Cut, LinkShape, Net, Processes, ProcessState
 
 HELPER_SCRIPT: Final = (Path(__file__).parent / "helper.sh").read_text(encoding="utf-8")
 WAIT_UNTIL_READY: Final = f"until [ -e {HEARD_FOLDER}/../listening ]; do sleep 0.05; done"
@@ -129,22 +129,31 @@ class UserContainer:
         return [service, details["Name"].lstrip("/"), details["Config"]["Hostname"]]
 
     def start_helper(self) -> bool:
-        """Start a helper if the container has started since it last got one. Returns whether it did."""
+        """Start a helper if the container has started since it last got one. Returns whether it did.
+
+        A container that exits again at once keeps its old helper, so that commands for it still succeed.
+        """
         details = self.inspect()
-        if not details["State"]["Running"] or details["State"]["StartedAt"] == self._started_at:
+        if not _is_up(details) or details["State"]["StartedAt"] == self._started_at:
             return False
-        self.end_helper()
         addresses = {name: network["IPAddress"] for name, network in details["NetworkSettings"]["Networks"].items()}
-        self.address = addresses.get(self.network) or next(filter(None, addresses.values()), "")
-        if not self.address:
+        address = addresses.get(self.network) or next(filter(None, addresses.values()), "")
+        if not address:
             raise InfrastructureError(f"{self.node}: its container has no network of its own, so it cannot be cut off.")
-        self._launch_helper()
+        try:
+            self._launch_helper()
+        except docker.errors.APIError:
+            state = self.inspect()
+            if self._helper and not (_is_up(state) and state["State"]["StartedAt"] == details["State"]["StartedAt"]):
+                return False
+            raise
+        self.address = address
         self.open_tunnel()
         self._started_at = details["State"]["StartedAt"]
         return True
 
     def _launch_helper(self) -> None:
-        """Start `helper.sh` in the container's network namespace, and wait until it listens for probes."""
+        """Start `helper.sh` in the container's network namespace, in place of the old helper. Wait until it listens."""
         api = self._client.api
         config = api.create_host_config(
             network_mode=f"container:{self.container}", cap_add=["NET_ADMIN"], auto_remove=True, init=True
@@ -153,9 +162,15 @@ class UserContainer:
         created = api.create_container(
             self._image, entrypoint=command, stdin_open=True, labels=run_labels(self._run_id), host_config=config
         )
+        stdin = api.attach_socket(created["Id"], params={"stdin": 1, "stream": 1})
+        try:
+            api.start(created["Id"])  # if this fails, the engine removes it
+        except BaseException:
+            _close(stdin)
+            raise
+        self.end_helper()
         self._helper = created["Id"]
-        self._stdin = api.attach_socket(self._helper, params={"stdin": 1, "stream": 1})
-        api.start(self._helper)
+        self._stdin = stdin
         self._pid = int(api.inspect_container(self._helper)["State"]["Pid"])
         result = self.execute(["sh", "-c", WAIT_UNTIL_READY], b"", HELPER_START_S)
         if result.status != 0:
@@ -173,12 +188,21 @@ class UserContainer:
         self._tunnel_cleanup.close()
         if self._stdin is None:
             return
-        getattr(self._stdin, "_sock", self._stdin).close()
-        self._stdin.close()
+        _close(self._stdin)
         self._stdin = None
         self._started_at = ""
         with contextlib.suppress(*ENGINE_ERRORS):  # it is gone already
             self._client.api.wait(self._helper, timeout=HELPER_EXIT_S)
+
+
+def _is_up(details: Mapping[str, Any]) -> bool:
+    """The engine also calls a container running while its restart policy waits to start it."""
+    return bool(details["State"]["Running"] and not details["State"]["Restarting"])
+
+
+def _close(stdin: Any) -> None:
+    getattr(stdin, "_sock", stdin).close()
+    stdin.close()
 
 
 class HelperNet(IptablesNet):
@@ -190,6 +214,21 @@ class HelperNet(IptablesNet):
         self._containers = containers
         self._threads = threads
         self._members = members
+        self._lock = asyncio.Lock()
+        self._lock_holder: asyncio.Task[Any] | None = None
+
+    @contextlib.asynccontextmanager
+    async def _exclusively(self) -> AsyncIterator[None]:
+        """Keep other tasks from changing helpers or rules. A container may restart by itself while a cut changes."""
+        if self._lock_holder is asyncio.current_task():
+            yield
+            return
+        async with self._lock:
+            self._lock_holder = asyncio.current_task()
+            try:
+                yield
+            finally:
+                self._lock_holder = None
 
     async def refresh(self) -> bool:
         """Replace the helpers of restarted containers, and apply all faults again. Returns whether any had restarted.
@@ -197,6 +236,10 @@ class HelperNet(IptablesNet):
         Raises:
             InfrastructureError: A helper cannot be started.
         """
+        async with self._exclusively():
+            return await self._refresh()
+
+    async def _refresh(self) -> bool:
         containers = list(self._containers.values())
         are_new = await asyncio.gather(*(self._threads.run(container.start_helper) for container in containers))
         if not any(are_new):
@@ -215,9 +258,14 @@ class HelperNet(IptablesNet):
         return True
 
     async def _apply_faults(self, faults: LinkFaults) -> None:
-        self._faults = faults
-        if not await self.refresh():  # a refresh applies the faults itself
-            await super()._apply_faults(faults)
+        async with self._exclusively():
+            self._faults = faults
+            if not await self._refresh():  # a refresh applies the faults itself
+                await super()._apply_faults(faults)
+
+    async def _apply_queue_faults(self, shapes: dict[Cut, LinkShape], clogged: frozenset[Cut]) -> None:
+        async with self._exclusively():
+            await super()._apply_queue_faults(shapes, clogged)
 
 
 class UserProcesses:
@@ -242,7 +290,6 @@ class UserProcesses:
         self._containers = containers
         self._threads = threads
         self._net = net
-        self._starting = asyncio.Lock()
         self.stopped: set[str] = set()
 
     async def kill(self, node: str) -> None:
@@ -266,8 +313,7 @@ class UserProcesses:
     async def start(self, node: str) -> None:
         """Start the same container again, and restore its cuts."""
         await self._call_engine(node, "start")
-        async with self._starting:  # two refreshes at once would give a container two helpers
-            await self._net.refresh()
+        await self._net.refresh()
         self.stopped.discard(node)
 
     async def pause(self, node: str) -> None:
@@ -319,8 +365,9 @@ class ComposeCluster(Cluster):
         self.threads = Threads()
         self.helpers = HelperNet(containers, self.threads, self.members)
         nodes_by_id = {container.container: node for node, container in containers.items()}
-        self.watch = ExitWatch(client, nodes_by_id, EVERY_EXIT if uncalled else lifecycle.normal_exits, self._restart)
-        self._restarts: list[asyncio.Task[None]] = []
+        normal_exits = EVERY_EXIT if uncalled else lifecycle.normal_exits
+        self.watch = ExitWatch(client, nodes_by_id, normal_exits, self._restart, self._rejoin)
+        self._restarts: list[asyncio.Task[Any]] = []
         processes = UserProcesses(containers, self.threads, self.helpers, self.watch, lifecycle.stop)
         self._slow_stops = processes.slow_stops
         self.offline = processes.stopped
@@ -364,6 +411,10 @@ class ComposeCluster(Cluster):
         assert self.processes is not None
         if node not in self.offline:
             self._restarts.append(asyncio.create_task(self.processes.start(node)))
+
+    def _rejoin(self) -> None:
+        """Give a container that its restart policy has started a helper, and so its cuts and its new address."""
+        self._restarts.append(asyncio.create_task(self.helpers.refresh()))
 
     async def collect_logs(self, folder: Path) -> None:
         """Write what each container logged during the run to `folder/<node>/server.log`."""

@@ -30,6 +30,7 @@ class ExitWatch:
         nodes: The name of each node, by the id of its container.
         normal_exits: The exit statuses that the system declares as normal.
         restart: Starts a node again after such an exit. It is called on the event loop.
+        on_return: Called there, too, when a container that exited by itself runs again.
 
     Attributes:
         exits: Every exit that was not announced with `expect`, and every crash during a stop.
@@ -41,12 +42,15 @@ class ExitWatch:
         nodes: Mapping[str, str],
         normal_exits: Collection[int],
         restart: Callable[[str], None],
+        on_return: Callable[[], None],
     ) -> None:
         self.exits: list[ServerExit] = []
         self._client = client
         self._nodes = nodes
         self._normal_exits = normal_exits
         self._restart = restart
+        self._on_return = on_return
+        self._is_closed = False
         self._loop = asyncio.get_running_loop()
         self._expected = Counter[str]()
         self._started_s = dict.fromkeys(nodes.values(), self._loop.time())
@@ -59,6 +63,7 @@ class ExitWatch:
         self._expected[node] += 1
 
     def close(self) -> None:
+        self._is_closed = True
         with contextlib.suppress(*ENGINE_ERRORS):
             self._events.close()
         self._thread.join(LAG_S)
@@ -78,6 +83,8 @@ class ExitWatch:
         return log.decode(errors="replace")
 
     def _handle_event(self, event: Mapping[str, Any], log: str) -> None:
+        if self._is_closed:
+            return
         node = self._nodes[event["Actor"]["ID"]]
         now_s = self._loop.time()
         if event["Action"] == "start":
@@ -85,6 +92,7 @@ class ExitWatch:
             for server_exit in self.exits:
                 if server_exit.node == node and server_exit.back_s is None:
                     server_exit.back_s = now_s
+                    self._on_return()
             return
         code = int(event["Actor"]["Attributes"]["exitCode"])
         was_stopping = self._expected[node] > 0

@@ -44,6 +44,8 @@ LAG_WRITES: Final = 500
 """By how many writes a follower must lag to need a snapshot, if nothing is known."""
 OUTAGE_S: Final = (1.0, 4.0)
 """How long a service is away: longer than many timeouts of applications, and shorter than their retries go on."""
+RECONNECT_S: Final = (1.0, 2.0)
+"""How long an application gets to connect again before the next service is hit."""
 QUORUM_NODES: Final = 3
 """The smallest cluster that can lose a node and still have a majority."""
 
@@ -480,7 +482,7 @@ def _hit_services(draw: FaultMaker, kind: str, shape: str = "auto") -> list[Plan
     faults = []
     for target in ("leader", "leader", "one"):
         duration_s = round(draw_log_uniform(draw.random, OUTAGE_S), 6)
-        pause_s = round(draw.random.uniform(*PAUSE_S), 6)
+        pause_s = round(draw.random.uniform(*RECONNECT_S), 6)
         faults.append(draw.fault(kind, target, duration_s, cue="lifted", at_s=pause_s, shape=shape))
     return faults
 
