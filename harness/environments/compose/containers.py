@@ -360,8 +360,7 @@ class ComposeCluster(Cluster):
         addresses = {node: ("", containers[node].port) for node in containers}  # `HelperNet.refresh` fills in the hosts
         self.members: Members = members_at(addresses, ports)
         self.aliases = {node: container.find_aliases() for node, container in containers.items()}
-        inner_ports = [container.port for node, container in containers.items() if node in uncalled and container.port]
-        self.faulty_port = inner_ports[0] if inner_ports else ports.get("peer", containers[self.nodes[0]].port)
+        self.faulty_port = ports.get("peer", containers[self.nodes[0]].port)
         self.threads = Threads()
         self.helpers = HelperNet(containers, self.threads, self.members)
         nodes_by_id = {container.container: node for node, container in containers.items()}

@@ -96,6 +96,9 @@ class ComposeEnvironment(Environment):
             return tuple(choice.describe(entry) for entry in find_containers(client, options))
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
+        choice = Choice.of(options)
+        if choice.called or len(set(choice.ports.values())) > 1:
+            return {"ports": "the services have no port in common; use a partition"}
         return {}
 
     @asynccontextmanager
