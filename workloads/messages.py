@@ -139,7 +139,7 @@ WRITES_IN_TRANSACTIONS: Final = (
         must_succeed=True,
     ),
 )
-APPENDS_IN_TRANSACTIONS: Final = (
+APPENDS_IN_TRANSACTIONS: Final[tuple[Example, ...]] = (
     Example(
         'A txn runs its steps atomically and repeats them. A step "append" extends a list, and "r" gets that list.',
         transaction([["append", KEY, 41]]),
@@ -161,7 +161,7 @@ BANK: Final = (
     Example(
         "A transfer moves money in one transaction, and fails if it would overdraw. The key names the bank.",
         Exchange("transfer", value={"from": "a1", "to": "a2", "amount": 7}),
-        Exchange("transfer", value={"from": "a1", "to": "a2", "amount": OPENING_BALANCE}, error="overdraft"),
+        Exchange("transfer", value={"from": "a1", "to": "a2", "amount": OPENING_BALANCE}, error="insufficient"),
         is_sent=False,  # a program may keep only one bank
     ),
 )
