@@ -285,7 +285,7 @@ def _describe_operation(workload: Workload, f: str) -> Iterator[str]:
 
 
 def _format_exchange(exchange: Exchange) -> str:
-    return f"  {exchange.format_request()} -> {exchange.format_answer()}"
+    return f"{exchange.format_request()} -> {exchange.format_answer()}"
 
 
 def _format_comment(language: Language, lines: list[str]) -> str:

@@ -268,7 +268,7 @@ class ClientCheck:
             if not loss.has_seen_more:
                 return RIGHT
             last = await self._call(direct, _build_request(read, key))
-        if settled.type == last.type == "ok" and settled.value != last.value and last.value is not None:
+        if settled.type == last.type == "ok" and settled.value != last.value and last.value not in (None, OTHER_VALUE):
             return Wrong(node, write, request, completion, rule=NO_RETRY)
         return RIGHT
 

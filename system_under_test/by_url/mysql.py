@@ -35,9 +35,7 @@ class MysqlByUrl(SqlByUrl, MysqlClients):
         if mode not in ("DISABLED", "PREFERRED"):
             login["ssl_disabled"] = False
             login["ssl"] = {
-                "ca": parameters.get("ssl-ca"),
-                "cert": parameters.get("ssl-cert"),
-                "key": parameters.get("ssl-key"),
+                **{name: parameters[f"ssl-{name}"] for name in ("ca", "cert", "key") if f"ssl-{name}" in parameters},
                 "verify_mode": mode.startswith("VERIFY") or "ssl-ca" in parameters,
                 "check_hostname": mode == "VERIFY_IDENTITY",
             }
