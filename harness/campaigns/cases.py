@@ -142,7 +142,7 @@ class WorkerContext:
         except RunInterrupted as interruption:
             finished = interruption.finished
         except UsageError as error:
-            raise MistakeInPlanError(str(error)) from None
+            raise MistakeInPlanError(str(error)) from error
         return replace(finished, run=self.run)
 
     def repeat(self, finished: FinishedRun, record: Detail = "nothing") -> FinishedRun:

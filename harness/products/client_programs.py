@@ -66,7 +66,11 @@ OWN_OPTIONS: Final = ("deadline_s", "hops")
 
 
 class UnsupportedWorkloadError(PlanError):
-    """The client program lacks an operation of the workload, or gets one wrong. This shows only during the run."""
+    """The client program does not offer an operation of the workload. This shows only once the run has started."""
+
+
+class WrongClientError(UnsupportedWorkloadError):
+    """The client program gets an operation wrong. A hunt ends, and does not try another workload."""
 
 
 class NamesOperations(Protocol):
@@ -379,7 +383,7 @@ async def check_program(
     """Check the program with those examples of the workload whose operations this run sends.
 
     Raises:
-        UnsupportedWorkloadError: It has mistakes. The message lists them.
+        WrongClientError: It has mistakes. The message lists them.
     """
     sent = workload.find_needed(plan) | (workload.find_optional(plan) & (programs.offered or frozenset()))
     examples = [example for example in workload.examples if example.is_sent and example.operations <= sent]
@@ -417,7 +421,7 @@ async def check_program(
         await disturbed.close()
     if mistakes:
         listed = " ".join(f"({number}) {mistake}" for number, mistake in enumerate(mistakes, start=1))
-        raise UnsupportedWorkloadError(
+        raise WrongClientError(
             f"The client program breaks the rules on a healthy system, so nothing was tested. {listed}"
             " See docs/reference/client-protocol.md. If the program is right and your servers always answer like this,"
             " add --check-client false, and the run will judge them."

@@ -26,6 +26,7 @@ from splitbrain.harness.judging.run_facts import read_servers
 from splitbrain.harness.judging.voided import is_voided
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation, PlannedFault
+from splitbrain.harness.products.client_programs import WrongClientError
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault
@@ -171,7 +172,7 @@ class Round(Case[RoundFacts]):
         try:
             finished = context.execute(test, [] if self.is_simulated else [stopwatch], is_search=True)
         except MistakeInPlanError as mistake:
-            if not self.may_be_unsupported:
+            if not self.may_be_unsupported or isinstance(mistake.__cause__, WrongClientError):
                 raise
             facts = RoundFacts(supported=test.system.find_operations())
             return CaseResult(outcome="untested", reason=str(mistake), facts=facts)
