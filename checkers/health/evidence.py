@@ -592,21 +592,9 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
         yield Gap("No change of leader was seen.", is_tolerated=True)
 
 
-def _count_hit_shards(run: RecordedRun) -> int:
-    """Count the shards whose leader was among the nodes of a fault that took effect."""
-    shards = set()
-    for fault in run.faults:
-        earlier = [sighting for sighting in run.sightings if sighting.index < fault.start_index]
-        if earlier and fault.had_effect:
-            shards |= {shard for node, shard in read_shard_leaders(earlier[-1]).items() if node in fault.nodes}
-    return min(len(shards), run.shard_count)  # a shard gets a new number if it is unclear whom its leader replaced
-
-
 def _describe_leaders(run: RecordedRun) -> str:
     sentences = []
     inferred = _count_inferred_changes(run)
-    if run.shard_count:
-        sentences.append(f"Faults hit the leaders of {_count_hit_shards(run)} of {run.shard_count} shards.")
     if run.changes_of_leader and run.shard_count:
         sentences.append(f"A leader changed at least {format_times(run.changes_of_leader)}.")
     elif run.changes_of_leader:

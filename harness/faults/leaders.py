@@ -65,6 +65,8 @@ ANSWERS_S: Final = 1.0
 """How long to rely on traffic alone at first. It is better evidence than answers, as a client may ask only one node."""
 CALM_CHANGES_MAX: Final = 2
 """An inferred leader that changes more often between two faults is only the node that clients happen to ask."""
+OWNER_HITS_MIN: Final = 10
+"""How often a further client of a key must end up at that key's node. Fewer may be chance."""
 NO_TRAFFIC: Final = Traffic(packets=0, bytes=0)
 
 
@@ -311,13 +313,14 @@ class KeyOwners:
         self.nodes: set[str] = set()
         self._first_writes: dict[bytes, Op] = {}  # by key
         self._owners: list[str] = []  # the node of each write that went where another client's had gone; no repeats
+        self._hits: set[tuple[bytes, int | str]] = set()  # the key and the process of these writes
         self._is_shared = False
 
     @property
     def are_apart(self) -> bool:
         """Whether several nodes take writes side by side, and each key has its own node, whichever client writes."""
         has_returned = len(self._owners) > len(set(self._owners))  # n1, n2 may be an election; n1, n2, n1 is none
-        return has_returned and not self._is_shared
+        return has_returned and len(self._hits) >= OWNER_HITS_MIN and not self._is_shared
 
     def note_write(self, write: Op) -> None:
         if write.node is None:
@@ -325,11 +328,14 @@ class KeyOwners:
         self.nodes.add(write.node)
         if write.key is None or self._is_shared or self.are_apart:
             return
-        first = self._first_writes.setdefault(encode_canonical(write.key), write)
+        key = encode_canonical(write.key)
+        first = self._first_writes.setdefault(key, write)
         if first.node != write.node:
             self._is_shared = True
-        elif first.process != write.process and self._owners[-1:] != [write.node]:
-            self._owners.append(write.node)
+        elif first.process != write.process:
+            self._hits.add((key, write.process))
+            if self._owners[-1:] != [write.node]:
+                self._owners.append(write.node)
 
 
 def _subtract(totals: Links, earlier: Links, silenced: Set[str]) -> Links:

@@ -66,6 +66,10 @@ class Shards:
         self.replaced -= following
 
         may_found = is_calm or not self._heard
+        if may_found:  # a leader that is slow to answer is known from its followers
+            claiming += sorted(
+                {leader for leader in answers.values() if leader and leader not in answers} - self._heard
+            )
         for node in claiming:
             if node in self.leaders.values():
                 continue

@@ -7,8 +7,10 @@
 
 from __future__ import annotations
 
+import math
 import statistics
 from collections.abc import Iterable, Sequence
+from itertools import zip_longest
 from typing import Final
 
 import msgspec
@@ -39,11 +41,15 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         elections_s: From a fault that hit the leader until a successor was seen.
         recoveries_s: From the end of all faults until a write that began afterwards was acknowledged.
         leader_known_by: A key of `KNOWN_BY`; "" if nobody looked for a leader.
+        shard_count: How many nodes led side by side; 0 if there were never several.
+        hit_shards: The shards whose leader a fault has hit. Each is named by the node that led it first.
     """
 
     elections_s: tuple[float, ...] = ()
     recoveries_s: tuple[float, ...] = ()
     leader_known_by: str = ""
+    shard_count: int = 0
+    hit_shards: tuple[str, ...] = ()
 
     @property
     def election_s(self) -> float:
@@ -61,6 +67,8 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
             elections_s=(*self.elections_s, *newer.elections_s)[-SAMPLES_MAX:],
             recoveries_s=(*self.recoveries_s, *newer.recoveries_s)[-SAMPLES_MAX:],
             leader_known_by=newer.leader_known_by or self.leader_known_by,
+            shard_count=max(self.shard_count, newer.shard_count),
+            hit_shards=tuple(sorted({*self.hit_shards, *newer.hit_shards})),
         )
 
     def describe(self) -> str:
@@ -68,6 +76,9 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         if self.leader_known_by not in KNOWN_BY:
             return ""
         sentences = [KNOWN_BY[self.leader_known_by]]
+        if self.shard_count:
+            hit_count = min(len(self.hit_shards), self.shard_count)  # other nodes may lead first in another run
+            sentences.append(f"Faults hit the leaders of {hit_count} of {self.shard_count} shards.")
         if self.elections_s and self.recoveries_s:
             sentences.append(f"An election took about {self.election_s:.1f} s, a recovery {self.recovery_s:.2f} s.")
         elif self.recoveries_s:
@@ -106,7 +117,23 @@ def learn_profile(events: Sequence[Op]) -> Profile:
         elections_s=tuple(_measure_elections(windows, sightings[-SAMPLES_MAX:])),
         recoveries_s=tuple(_measure_recoveries(events)[-SAMPLES_MAX:]),
         leader_known_by=leader_known_by,
+        shard_count=max((len(read_shard_leaders(sighting)) for sighting in sightings), default=0),
+        hit_shards=_find_hit_shards(windows, sightings),
     )
+
+
+def _find_hit_shards(windows: Sequence[FaultWindow], sightings: Sequence[Op]) -> tuple[str, ...]:
+    names: dict[int, str] = {}  # by shard
+    hit = set()
+    sightings = [sighting for sighting in sightings if read_shard_leaders(sighting)]
+    for sighting, following in zip_longest(sightings, sightings[1:]):
+        until = math.inf if following is None else following.index
+        meanwhile = [window for window in windows if sighting.index < window.start_index < until]
+        for leader, shard in read_shard_leaders(sighting).items():
+            name = names.setdefault(shard, leader)
+            if any(window.had_effect and leader in window.nodes for window in meanwhile):
+                hit.add(name)
+    return tuple(sorted(hit))
 
 
 def _measure_elections(windows: Sequence[FaultWindow], sightings: Iterable[Op]) -> list[float]:

@@ -14,6 +14,7 @@ from splitbrain.harness.generator.context import ThreadContext
 from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.harness.history.profile import learn_profile
 from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.plan import Plan
@@ -167,3 +168,24 @@ def test_a_guess_that_is_taken_back_leaves_no_roles():
     hit = Op(process=NEMESIS, type="ok", f="start-kill", value={"nodes": ["n3"], "roles": ["leader"]})
     retraction = Op(process=NEMESIS, type="info", f=LEADER_SEEN, value={"node": None, "known_by": "turns"})
     assert [window.roles for window in (*fault_windows([hit]), *fault_windows([hit, retraction]))] == [("leader",), ()]
+
+
+def test_a_hunt_counts_each_shard_whose_leader_was_hit_once():
+    def learn(*hit_nodes):
+        events = []
+        for leaders, node in zip(({"n1": 1, "n2": 2}, {"n5": 1, "n2": 2}), hit_nodes, strict=True):
+            seen = {"node": "n2", "known_by": "status", "leaders": leaders}
+            hit = {"fault": node, "nodes": [node], "proven": True}
+            events.append(Op(index=len(events), process=NEMESIS, type="info", f=LEADER_SEEN, value=seen))
+            events.append(Op(index=len(events), process=NEMESIS, type="ok", f="start-kill", value=hit))
+        return learn_profile(events)
+
+    assert "the leaders of 1 of 2 shards" in learn("n1", "n5").merge(learn("n6", "n1")).describe()
+    assert "the leaders of 2 of 2 shards" in learn("n1", "n5").merge(learn("n6", "n2")).describe()
+
+
+def test_a_leader_that_is_slow_to_answer_at_first_has_a_shard_of_its_own():
+    shards = Shards()
+    shards.update({node: leader for node, leader in CALM.items() if node != "n2"})
+    shards.update(CALM)
+    assert sorted(shards.leaders.values()) == ["n1", "n2", "n3"]

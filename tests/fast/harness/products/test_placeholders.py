@@ -1,6 +1,7 @@
 """Commands get ports, lists of nodes and their number, and mistakes in them get advice."""
 
 import re
+import tomllib
 
 import pytest
 
@@ -89,3 +90,8 @@ def test_a_port_at_which_no_server_listens_is_refused():
 )
 def test_a_node_says_whether_it_leads_or_who_does(output, answer):
     assert read_answer(output, "n2", {"n1": ["n1"], "n2": ["n2"]}) == answer
+
+
+def test_the_plan_of_valkey_is_a_whole_system():
+    system = resolve(tomllib.loads((ROOT / "examples/valkey.toml").read_text())).system
+    assert (system.name, list(system.ports), system.has_shards) == ("own", ["client", "bus"], True)

@@ -62,6 +62,9 @@ def test_a_plan_that_cannot_work_is_refused_before_it_starts(words, advice):
         ("echo db-2", "n2"),
         ("echo leader: http://10.0.0.2:2380", "n2"),
         ("test {node} = n2 && echo {host}:{port}", "n2"),
+        ("test {node} = n2 && echo yes || echo no", "n2"),
+        ("echo {node}", None),
+        ("none", None),
         ("echo db", None),
         ("echo n1 n2", None),
         ("echo 10.0.0.21", None),
@@ -78,6 +81,7 @@ def test_the_leader_command_names_one_node(command, leader):
     [
         (["no-such-program"], "--ready-command cannot be run on this machine: .*no-such-program"),
         (["test {node} = n1"], "0 s: n2: --ready-command failed: no output, exit status 1"),
+        (["true", "--leader-command", "echo no"], "no node says that it leads"),
         (["true", "--leader-command", "echo nobody"], "but gave 'nobody'"),
     ],
 )
@@ -136,6 +140,12 @@ def test_the_init_command_has_a_time_limit(listening, monkeypatch):
     monkeypatch.setattr("splitbrain.harness.products.own_server.INIT_COMMAND_S", 0.1)
     with pytest.raises(SetupError, match=r"^--init-command failed: no answer within 0\.1 s$"):
         wait_ready(listening, "--init-command", "sleep 100")
+
+
+def test_a_start_limit_gives_the_init_command_more_time(listening, monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.products.own_server.INIT_COMMAND_S", 0.01)
+    system = parse_own("--init-command", "sleep 0.2", "--start-limit", "120").system
+    asyncio.run(system.form(listening.members, {}))
 
 
 def test_servers_that_exited_are_named_in_one_line():
