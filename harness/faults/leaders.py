@@ -10,7 +10,7 @@ It uses the first of these sources that works:
 
 Each change is an event of the history (`LEADER_SEEN`). Only a status can show several leaders (`shards.py`). Nothing
 is inferred where the history speaks against a single leader: where nodes take writes side by side, each for its own
-keys, or where the guess keeps changing without a fault.
+keys, or where the busiest node is only the one that a client has just asked.
 
 >>> star = {("n2", "n1"): Traffic(40, 9000), ("n1", "n2"): Traffic(40, 3000), ("n2", "n3"): Traffic(40, 9000)}
 >>> find_hubs(star)
@@ -27,6 +27,7 @@ from collections import Counter, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Set
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
+from statistics import fmean
 from typing import Any, Final
 
 from splitbrain.harness.base.errors import InfrastructureError
@@ -63,8 +64,9 @@ WRITES_MIN: Final = 5
 """How many writes in a row one node must acknowledge to count as the leader."""
 ANSWERS_S: Final = 1.0
 """How long to rely on traffic alone at first. It is better evidence than answers, as a client may ask only one node."""
-CALM_CHANGES_MAX: Final = 2
-"""An inferred leader that changes more often between two faults is only the node that clients happen to ask."""
+KEPT_SHARE: Final = 0.76
+SHARES_MIN: Final = 8
+"""A guess is taken back if, on average over so many later samples without a fault, it has less of the packets."""
 OWNER_HITS_MIN: Final = 10
 """How often a further client of a key must end up at that key's node. Fewer may be chance."""
 NO_TRAFFIC: Final = Traffic(packets=0, bytes=0)
@@ -102,7 +104,7 @@ class Leaders:
         self._fault_changes = 0  # how often a fault has been injected or lifted
         self._expects_leader = True  # at the start and after a fault, until a new leader is seen
         self._owners = KeyOwners()  # since the last fault ended
-        self._calm_changes = 0  # of the inferred leader, since then
+        self._shares: deque[float] = deque(maxlen=4 * SHARES_MIN)  # the guess's share of each calm sample of traffic
 
         if elected and isinstance(cluster, ObservesNodes):
             cluster.listen(self._read_log)
@@ -164,7 +166,6 @@ class Leaders:
             self._samples.clear()
             self._acknowledgers.clear()
             self._owners = KeyOwners()
-            self._calm_changes = 0
             if op.f.startswith("start-") and find_facts(op.f.removeprefix("start-")).silences:
                 self._silenced[op.value["fault"]] = set(op.value["nodes"])
             else:
@@ -244,23 +245,28 @@ class Leaders:
     async def _infer(self, *, may_use_answers: bool) -> None:
         """Guess the leader from traffic or from answers. Once one of the two has shown a leader, use only that."""
         # An application takes part in most traffic and acknowledges every write, but does not lead.
-        if self._cluster.uncalled or self._owners.are_apart or self._calm_changes > CALM_CHANGES_MAX:
+        if self._cluster.uncalled or self._owners.are_apart or self._is_guess_refuted():
             self._note(None, "turns")
             return
-        earlier_guess = self.leader
         only_writer = None
         if len(self._acknowledgers) == WRITES_MIN and len(set(self._acknowledgers)) == 1:
             only_writer = self._acknowledgers[0]
         if self.known_by != "answers":
             links = await self._measure_traffic()
             hub = choose_hub(links, self.leader, only_writer)
-            if self.leader is not None or self._reaches_most_nodes(hub, links):
+            is_serving = len(self._acknowledgers) == WRITES_MIN
+            if self.leader is not None and links and is_serving and not self._hit:
+                self._shares.append(_measure_share(links, self.leader))
+            # The first guess waits for several requests, since a single one makes a star around any node.
+            is_clear = (is_serving or may_use_answers) and self._reaches_most_nodes(hub, links)
+            if self.leader is not None or is_clear:
                 self._note(hub, "traffic")
         stands_out = self.leader is not None or len(self._owners.nodes) < 2
         if self.known_by != "traffic" and may_use_answers and stands_out:
             self._note(only_writer, "answers")
-        if earlier_guess not in (None, self.leader) and not self._hit:
-            self._calm_changes += 1
+
+    def _is_guess_refuted(self) -> bool:
+        return len(self._shares) >= SHARES_MIN and fmean(self._shares) < KEPT_SHARE
 
     def _reaches_most_nodes(self, hub: str | None, links: Links) -> bool:
         """Whether a hub and the nodes that it is busy with are a majority. The leader of one shard has fewer."""
@@ -284,6 +290,8 @@ class Leaders:
 
         now_s = asyncio.get_running_loop().time()
         earlier_samples = list(reversed(self._samples))
+        if self.leader is None:
+            earlier_samples.reverse()  # a first guess rests on all that is known
         self._samples.append((now_s, totals))
         while len(self._samples) > 1 and now_s - self._samples[0][0] > WINDOW_S:
             self._samples.popleft()
@@ -346,6 +354,12 @@ def _subtract(totals: Links, earlier: Links, silenced: Set[str]) -> Links:
             before = earlier.get(link, NO_TRAFFIC)
             links[link] = Traffic(packets=total.packets - before.packets, bytes=total.bytes - before.bytes)
     return links
+
+
+def _measure_share(links: Links, node: str) -> float:
+    """Return the share of the packets that a node has sent or received."""
+    own = sum(traffic.packets for link, traffic in links.items() if node in link)
+    return own / sum(traffic.packets for traffic in links.values())
 
 
 def find_hubs(links: Links) -> list[str]:

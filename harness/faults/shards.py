@@ -67,9 +67,8 @@ class Shards:
 
         may_found = is_calm or not self._heard
         if may_found:  # a leader that is slow to answer is known from its followers
-            claiming += sorted(
-                {leader for leader in answers.values() if leader and leader not in answers} - self._heard
-            )
+            named = set(filter(None, answers.values()))
+            claiming += sorted(named - answers.keys() - self._heard)
         for node in claiming:
             if node in self.leaders.values():
                 continue

@@ -160,8 +160,14 @@ def test_a_guess_is_taken_back_if_each_key_has_its_own_node():
     assert infer(lambda _: star("n3"), lambda step: [(step, f"k{step % 3}", NODES[step % 2])]) == ["n3"]
 
 
-def test_a_guess_that_keeps_changing_without_a_fault_is_taken_back():
-    assert infer(lambda step: star(NODES[step // 7]), lambda _: [])[-1] is None
+def test_a_node_that_only_coordinates_some_requests_is_no_leader():
+    def write(step):
+        return [(step, "k", NODES[step % 6])]
+
+    assert infer(lambda step: star(NODES[step % 6]), write) == [None]
+    announced = infer(lambda step: star(NODES[0 if step < 8 else step % 6]), write)
+    assert (announced[0], announced[-1]) == ("n1", None)
+    assert infer(lambda step: star(NODES[step // 14]), write) == ["n1", "n2", "n3"]
 
 
 def test_a_guess_that_is_taken_back_leaves_no_roles():
