@@ -44,7 +44,7 @@ PAUSE_S: Final = 0.2
 REQUEST_S: Final = 2.0
 SILENCE_S: Final = 0.3
 """The timeout of a write whose answer is held back. Every run waits this long, so it is short."""
-HANDSHAKE_MAX: Final = 6
+HANDSHAKE_MAX: Final = 10
 """How many answers may precede that to the write itself, as in a login."""
 OTHER_VALUE: Final = 58
 QUOTE_MAX: Final = 120
@@ -219,16 +219,15 @@ class ClientCheck:
             return None
         addresses = {node: self._cluster.address(node) for node in self._cluster.called}
         async with ClientProxy.open(copy.copy(self._cluster), members_at(addresses, {})) as proxy:
-            for is_silent in (False, True):
-                for spared in range(HANDSHAKE_MAX):
-                    result = await self._write_through(proxy, example, spared, is_silent=is_silent)
-                    if isinstance(result, Wrong):
-                        return result
-                    if result == BYPASSED:
-                        return None
-                    if result == RIGHT:
-                        break
-        return None
+            # Resets cost no time, so they find out which of the answers is that to the write.
+            for spared in range(HANDSHAKE_MAX):
+                result = await self._write_through(proxy, example, spared, is_silent=False)
+                if result == RIGHT:
+                    result = await self._write_through(proxy, example, spared, is_silent=True)
+                    break
+                if result != UNCLEAR:
+                    break
+        return result if isinstance(result, Wrong) else None
 
     async def _write_through(
         self, proxy: ClientProxy, example: Example, spared: int, *, is_silent: bool

@@ -189,7 +189,19 @@ def test_a_run_names_the_functions_of_a_starter_that_are_not_written(run, tmp_pa
 def test_a_hunt_ends_at_a_wrong_program(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "client.py").write_text(format_starter("register"))
     with serving("plain") as port:
-        words = ["hunt", "--on", "running", "--addresses", f"127.0.0.1:{port}", "-c", "1", "--jobs", "1", "--rounds", "2"]
+        words = [
+            "hunt",
+            "--on",
+            "running",
+            "--addresses",
+            f"127.0.0.1:{port}",
+            "-c",
+            "1",
+            "--jobs",
+            "1",
+            "--rounds",
+            "2",
+        ]
         code = main([*words, "--client", f"{sys.executable} {tmp_path / 'client.py'}", "--store", str(tmp_path)])
     assert code == 254
     assert "do_read is not written yet" in " ".join(capfd.readouterr().err.split())
