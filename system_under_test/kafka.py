@@ -207,7 +207,7 @@ class Kafka(sb.System):
     """A cluster of Kafka. It belongs to no family, so it brings its own client: `kafka_client.py`."""
 
     name = "kafka"
-    bypasses_proxy = True
+    why_no_proxy = "its clients connect to addresses that the servers name"
     summary = "replicated logs of messages, in KRaft mode"
     version = "4.1.0"
     image = "apache/kafka:{version}"

@@ -127,8 +127,8 @@ class System:
         value_bytes_max: The longest text that it takes as a value, if it lists `LARGE_VALUE`.
         follows_node: Whether its client sends an operation to the node that the operation names. If not, the final
             reads open a client for each node.
-        bypasses_proxy: Whether its driver connects to addresses that the servers name. Faults between clients and
-            servers cannot reach it then, so hunts leave them out.
+        why_no_proxy: A clause that says why its clients cannot pass a proxy; "" if they can. Hunts and default runs
+            then leave out the faults between clients and servers.
         compares_by_reading: Whether its client learns from a read that a compare-and-set must fail. Where reads may be
             stale, so may that answer.
         reads_ranges: Whether its transactions can read ranges of keys.
@@ -169,7 +169,7 @@ class System:
     operations: frozenset[str] = frozenset()
     value_bytes_max: int = VALUE_BYTES_MAX
     follows_node: bool = False
-    bypasses_proxy: bool = False
+    why_no_proxy: str = ""
     compares_by_reading: bool = False
     reads_ranges: bool = False
     promises: PromiseTable | None = None

@@ -58,6 +58,7 @@ COPIED: Final = (
     "compares_by_reading",
     "reads_ranges",
     "keeps_runs_apart",
+    "why_no_proxy",
     "client",
     "find_operations",
     "find_value_bytes_max",
@@ -137,6 +138,14 @@ def parse_url(text: str) -> ClientUrl:
     )
 
 
+def _asks_for_tls(url: ClientUrl) -> bool:
+    """Whether a driver is told to use TLS. https:// does not count: its client checks the node's name anyway."""
+    if url.scheme in ("rediss", "valkeys"):
+        return True
+    values = [value for name, value in url.parameters.items() if re.search("ssl|tls|cert", name, re.IGNORECASE)]
+    return any(value.lower() not in ("false", "disable", "allow", "prefer") for value in values)
+
+
 def _read_variable(text: str) -> str:
     """Return the value of the environment variable that the text stands for; "" if it is no variable."""
     match = VARIABLE.fullmatch(text)
@@ -177,6 +186,8 @@ class UrlClients(System):
         """
         super().__init__()
         self.url = url
+        if _asks_for_tls(url):
+            self.why_no_proxy = "with TLS, clients may check the server's name, which a proxy does not have"
         self.data_name = ""
         self.servers: Cluster | None = None
         self._has_told_a_role = False

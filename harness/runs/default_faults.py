@@ -60,7 +60,7 @@ def drop_unasked_kills(test: ResolvedTest, kinds: Collection[str], fields: Colle
     return tuple(kind for kind in kinds if not find_fault(kind).facts.crashes)
 
 
-def choose_other_kinds(plan: Plan, fields: Collection[str], offered: Set[str]) -> tuple[str, ...]:
+def choose_other_kinds(test: ResolvedTest, fields: Collection[str], offered: Set[str]) -> tuple[str, ...]:
     """Return the kinds that replace the usual defaults; () if those stay, or the user's `fields` name kinds.
 
     Args:
@@ -68,9 +68,9 @@ def choose_other_kinds(plan: Plan, fields: Collection[str], offered: Set[str]) -
     """
     if any(name in fields for name in ("nemesis", "faults", "episodes")):
         return ()
-    if own_faults := plan.list_own_faults():
+    if own_faults := test.plan.list_own_faults():
         return tuple(own_faults)
-    return CLIENT_KINDS if offered == {CLIENTS} else ()
+    return CLIENT_KINDS if offered == {CLIENTS} and not test.system.why_no_proxy else ()
 
 
 def with_default_faults(test: ResolvedTest, available: Collection[str]) -> Plan:

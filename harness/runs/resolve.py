@@ -371,7 +371,7 @@ def _find_level_of_url(plan: Plan, selection: Selection) -> str:
 
 def _choose_faults(test: Test, fields: Fields, system: System) -> Plan:
     """Return the test's plan with the default faults, unless the user's fields or the system's defaults name some."""
-    if kinds := choose_other_kinds(test.plan, fields, test.environment(test.plan.seed, test.base_image).faults):
+    if kinds := choose_other_kinds(test, fields, test.environment(test.plan.seed, test.base_image).faults):
         return msgspec.structs.replace(test.plan, nemesis=kinds, episodes=())
     if not names_faults({*fields, *system.defaults}):
         available = available_faults(test.build_environment(), test.plan.options)

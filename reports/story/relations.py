@@ -259,7 +259,7 @@ class Relations:
             return _overlaps(fault, start_ns, stop_ns + (NOTICE_NS if call.is_indeterminate else 0))
         if not _overlaps(fault, start_ns, stop_ns):
             return False
-        if call.node in fault.nodes or not call.node:
+        if call.node in fault.nodes or not call.node or not fault.nodes:  # a user's command may hit any node
             return True
         return self._hits_leader(fault) and (call.status != "ok" or fault.start_ns >= start_ns)
 

@@ -94,8 +94,8 @@ def _find_obstacles(test: Test) -> dict[str, str]:
         obstacles[name] = kind.why_lacking(lacking)
         if not obstacles[name] and not kind.needs <= environment.faults | of_system:
             obstacles[name] = f"the {test.plan.on} environment does not have them"
-        if not obstacles[name] and CLIENTS in kind.needs and test.system.bypasses_proxy:
-            obstacles[name] = "its clients connect to addresses that the servers name"
+        if not obstacles[name] and CLIENTS in kind.needs:
+            obstacles[name] = test.system.why_no_proxy
     return obstacles
 
 

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager, closing, suppress
 
 import pytest
 
+from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.client_proxy import ClientProxy
@@ -174,3 +175,11 @@ def test_only_a_plan_with_these_faults_needs_a_proxy_and_running_has_them_by_def
     assert "lost-answer" in resolve(running).plan.nemesis
     assert resolve(running).build_environment().needs == {"clients"}
     assert resolve({**running, "nemesis": []}).build_environment().needs == set()
+
+
+@pytest.mark.parametrize(("mode", "has_them"), [("disable", True), ("verify-full", False)])
+def test_a_hunt_leaves_them_out_if_clients_check_the_name_of_the_server(mode, has_them):
+    own_faults = {"nothing": {"inject": "true", "lift": "true"}}
+    options = {"client": f"postgresql://127.0.0.1:1/db?sslmode={mode}"}
+    swarm = Swarm({"options": options, "own_faults": own_faults})
+    assert ("lost-answer" in swarm.faults.names) == has_them

@@ -21,6 +21,7 @@ import pytest
 from splitbrain.harness.environments.doctor import examine_docker
 from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.faults.targets import ROLES
+from splitbrain.harness.runs.default_faults import CLIENT_KINDS
 from tests.support.containers import made_by
 from tests.support.fault_evidence import assert_faults_are_proven
 from tests.support.torture import gate_or_torture
@@ -32,8 +33,8 @@ SHORT: Final = (
     *("--on", "docker", "--nodes", "3", "--disk", "loop", "--replication", "quorum", "--fsync", "always"),
     *("--time-limit", "4", "--interval", "0.4", "--duration", "0.8", "--quiet-period", "1.5", "--seed", "1"),
 )
-TARGETS: Final = {"corrupt": "all"}
-"""The fault itself limits the damage to a minority."""
+TARGETS: Final = dict.fromkeys(("corrupt", *CLIENT_KINDS), "all")
+"""`corrupt` itself limits the damage to a minority, and clients hardly talk to a follower."""
 IN_GATE: Final = ("clock", "corrupt", "disk-full", "kill", "latency", "membership", "partition", "pause", "power")
 """test_docker_every_fault.py proves the others in the gate too, on one cluster."""
 AT_ONCE: Final = 3
