@@ -55,12 +55,12 @@ def find_sides(fault: FaultEvidence) -> list[list[str]]:
 
 def describe_fault_start(fault: FaultEvidence, *, has_shards: bool = False) -> str:
     """Say how a fault begins, such as "n2, the leader, is killed"."""
-    targets = _name_targets(fault, "the leader of a shard" if has_shards else "the leader")
+    kind = sanitize(fault.kind, WORD_LIMIT)
+    if not fault.nodes and not _is_plain_cut(fault):
+        return f"The fault {kind} begins."
+    targets = _name_targets(fault, "the leader of a shard" if has_shards else "the leader") if fault.nodes else ""
     if _is_plain_cut(fault):
         return _describe_partition(fault, targets)
-    kind = sanitize(fault.kind, WORD_LIMIT)
-    if not fault.nodes:
-        return f"The fault {kind} begins."
     verbs = _find_verbs(fault)
     if fault.program:
         program = sanitize(fault.program, WORD_LIMIT)

@@ -16,6 +16,8 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import build_plan
 from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.verdicts.result import FaultEvidence
+from splitbrain.reports.story.faults import describe_fault_start
 
 MARK = {"inject": "touch {node}", "lift": "rm -f {node}", "prove": "test -e {node}"}
 RUNNING = {"system": "etcd", "on": "running", "options": {"addresses": "127.0.0.1:1,127.0.0.1:2"}}
@@ -77,6 +79,8 @@ def test_a_fault_without_a_proof_says_so():
 def test_a_command_without_placeholders_hits_no_known_node_and_may_leave_a_program_running():
     start, _ = perform(["start", "stop"], inject="sleep 100 & echo $! > pid", lift="kill $(cat pid)", prove="")
     assert (start.value["nodes"], start.value["proven"]) == ([], True)
+    fault = FaultEvidence(fault="mark-1", kind="mark", nodes=(), start_ns=0, stop_ns=1, proven=True)
+    assert describe_fault_start(fault) == "The fault mark begins."
 
 
 def test_a_fault_is_lifted_when_the_run_ends_without_healing(tmp_path):
