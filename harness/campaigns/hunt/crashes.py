@@ -260,7 +260,9 @@ class CrashDraws:
             if crash.trigger.phase:
                 is_early.append(crash.trigger.phase != START)  # every crash causes a start, but no other phase
                 continue
-            is_seldom = crash.trigger.only_new or self.catalog.is_seldom(crash.point)
+            # Until a round has been watched, every name is new, and the first one is an ordinary one.
+            is_unseen = crash.trigger.only_new and not self.catalog.is_empty
+            is_seldom = is_unseen or self.catalog.is_seldom(crash.point)
             is_early.append(is_seldom and crash.point not in armed and not self._is_simulated)
             armed.add(crash.point)
         return is_early
