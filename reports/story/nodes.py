@@ -9,6 +9,7 @@ Limits: a node whose log names no election has only the leaderships that the har
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace as replace_field
 from itertools import zip_longest
 from types import MappingProxyType
 from typing import Final
@@ -70,7 +71,8 @@ def _build_row(
     rival_elections = [election for election in elections if election.node != node]
     fault_spans = _find_fault_spans(node, faults, upgrade)
     outages = [span for span in fault_spans if span.condition == "off"]
-    roles = _find_roles(_with_restarts(node, own_events, outages), outages, end_ns)
+    changes = _with_kept_shards(_with_restarts(node, own_events, outages), elections)
+    roles = _find_roles(changes, outages, end_ns)
     has_log = any(event.kind == "elected" and event.log is not None for event in own_events)
     marks = [
         LogMark(form=_MARK_FORMS[event.kind], time_ns=event.time_ns, count=event.count, log=event.log)
@@ -161,6 +163,17 @@ def _with_restarts(node: str, events: Sequence[LogEvent], outages: Sequence[Node
     ends_ns = [outage.stop_ns for outage in outages if outage.stop_ns is not None]
     restarts = [LogEvent(time_ns=end_ns, node=node, kind="up", log=None) for end_ns in ends_ns]
     return sorted([*events, *restarts], key=lambda event: event.time_ns)
+
+
+def _with_kept_shards(events: Sequence[LogEvent], elections: Sequence[LogEvent]) -> Sequence[LogEvent]:
+    """Let the leader of a shard lead again after a restart, if no other node has taken its place meanwhile."""
+    resumed = []
+    for restart in (event for event in events if event.kind == "up"):
+        earlier = [election for election in elections if election.shard and election.time_ns <= restart.time_ns]
+        is_deposed = any(event.kind == "deposed" and event.time_ns <= restart.time_ns for event in events)
+        if earlier and earlier[-1].node == restart.node and not is_deposed:
+            resumed.append(replace_field(earlier[-1], time_ns=restart.time_ns + 1))
+    return sorted([*events, *resumed], key=lambda event: event.time_ns)
 
 
 def _find_roles(events: Sequence[LogEvent], outages: Sequence[NodeFault], end_ns: int) -> Iterator[RoleSpan]:

@@ -18,6 +18,7 @@ from splitbrain.harness.judging.suites import suite_of
 from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.story.logs import COMMON_EVENTS, LogEvent, Origin, find_seen_leaders, read_events
+from splitbrain.reports.story.nodes import build_node_rows
 from splitbrain.reports.story.picture import draw_story
 from splitbrain.reports.story.structure import LogLine
 from tests.support.made_runs import MS, SECOND
@@ -324,3 +325,9 @@ def test_a_fault_behind_the_application_is_told_in_the_names_of_services() -> No
         "db starts again.",
         "p1 reads x from app: nothing there.",
     ]
+
+
+def test_a_leader_of_a_shard_leads_after_its_restart_unless_it_was_replaced() -> None:
+    events = find_seen_leaders([sighting(1, "n3", n1=1, n3=2), sighting(300, "n4", n1=1, n4=2)])
+    rows = build_node_rows(["n1", "n3"], events, [kill("n1", 200, 400), kill("n3", 200, 400)], SECOND)
+    assert [row.roles[-1].state for row in rows] == ["leader", "follower"]
