@@ -8,6 +8,7 @@ order, so they fail over to the same broker. "The leader" leads the first partit
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -23,6 +24,8 @@ from splitbrain.system_under_test.kafka_metadata import TOPIC, ask_metadata, bro
 
 PORTS = {"client": 9092, "controller": 9093, "peer": 9094}
 """Replication has a port of its own, so that a fault can cut it and leave the controllers connected."""
+REPLICAS_S = 2.0
+"""How long brokers get to make their replicas of a new topic. The controller answers before they have begun."""
 LIBRARIES = "/opt/kafka/libs"
 CLASS_ARCHIVE = "/opt/kafka/classes.jsa"
 """Speeds up the start of the JVM. Only our own image has it; elsewhere Java starts without."""
@@ -323,9 +326,11 @@ class Kafka(sb.System):
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KafkaClient:
         return KafkaClient(self.members_of(cluster), options, seed)
 
-    def add_topic(self, cluster: sb.Members, node: sb.Node) -> str:
+    async def add_topic(self, cluster: sb.Members, node: sb.Node) -> str:
         """Create a topic that no client uses, with a replica on every node."""
-        return f"created {add_topic(cluster)}"
+        name = await asyncio.to_thread(add_topic, cluster)
+        await asyncio.sleep(REPLICAS_S)
+        return f"created {name}"
 
 
 SYSTEM = Kafka()
