@@ -57,6 +57,7 @@ def options(tickets: Path) -> set[str]:
     runs = [["run", "--workload", name] for name in points["splitbrain.workloads"]]
     runs += [["run", "--on", name] for name in points["splitbrain.environments"]]
     runs += [["run", "--system", name] for name in points["splitbrain.systems"]]
+    runs.append(["run", "--client", "http://{host}:{port}"])
     # In one process: each of so many starts would take a second.
     code = (
         "import sys, json; from splitbrain.harness.cli import main; print(*[main(w) for w in json.loads(sys.argv[1])])"
