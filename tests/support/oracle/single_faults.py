@@ -21,16 +21,16 @@ class SingleFaults(FaultNemesis):
         async def cluster_status() -> ClusterStatus:
             return ClusterStatus(None if leader is None else await leader())
 
-        self.planned: list[PlannedFault] = []
-        super().__init__(plan, self.planned, cluster, cluster_status)
+        super().__init__(plan, (), cluster, cluster_status)
 
     async def do(self, f: str) -> Op:
         """Run an operation such as "start-kill" or "stop-kill", and return its completion."""
         verb, kind = f.split("-", 1)
         if verb == "start":
-            index = len(self.planned)
-            fault = PlannedFault(kind=kind, target=self._plan.target, partition=self._plan.partition, draw=index + 1)
-            self.planned.append(fault)
+            draw = len(self._faults) + 1
+            index = self.add(
+                PlannedFault(kind=kind, target=self._plan.target, partition=self._plan.partition, draw=draw)
+            )
         else:
             index = self._find_latest_active(kind)
         completion = await self.invoke(Op(process=NEMESIS, f=f, value={"planned": index}))

@@ -58,7 +58,8 @@ def test_a_missing_driver_names_the_extra(monkeypatch) -> None:
 
 @pytest.mark.parametrize("scheme", ["postgresql", "mysql", "valkey", "mongodb", "etcd", "zookeeper", "nats", "kafka"])
 def test_a_fixed_host_is_a_running_cluster_whose_command_repeats_the_plan(scheme: str) -> None:
-    plan = parse(["--client", f"{scheme}://db1:1,db2:2", "--seed", "1"])[1].plan
+    faults = ["--nemesis", "none"] if scheme == "kafka" else []  # its clients bypass the proxy, so no fault is left
+    plan = parse(["--client", f"{scheme}://db1:1,db2:2", "--seed", "1", *faults])[1].plan
     assert (plan.on, plan.nodes, plan.options["addresses"]) == ("running", 2, "db1:1,db2:2")
     assert parse(shlex.split(repeat_command(plan))[2:])[1].plan == plan
 
