@@ -328,7 +328,7 @@ class Kafka(sb.System):
 
     async def add_topic(self, cluster: sb.Members, node: sb.Node) -> str:
         """Create a topic that no client uses, with a replica on every node."""
-        name = await asyncio.to_thread(add_topic, cluster)
+        name = await asyncio.to_thread(add_topic, cluster, f"spare-{node.name}")
         await asyncio.sleep(REPLICAS_S)
         return f"created {name}"
 
@@ -336,8 +336,9 @@ class Kafka(sb.System):
 SYSTEM = Kafka()
 ADD_TOPIC = sb.product_fault(
     product="kafka",
-    summary="a further topic is created",
+    summary="a further topic is created for each node",
     inject=Kafka.add_topic,
+    target="all",  # every broker makes a replica, so all are in this phase
     is_maintenance=True,
     real_event="An operator runs `kafka-topics.sh --create`.",
 )

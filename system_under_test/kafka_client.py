@@ -92,10 +92,10 @@ def create_topics(cluster: sb.Members, replicas: list[int], options: Mapping[str
         producer.init_transactions(PREPARE_S)
 
 
-def add_topic(cluster: sb.Members) -> str:
-    """Create one more topic with a replica on every node, and return its name."""
+def add_topic(cluster: sb.Members, prefix: str) -> str:
+    """Create one more topic with a replica on every node, and return its name: the prefix and a number."""
     admin = AdminClient(connection_settings(cluster))
-    name = f"spare-{len(admin.list_topics(timeout=ADD_TOPIC_S).topics)}"
+    name = f"{prefix}-{len(admin.list_topics(timeout=ADD_TOPIC_S).topics)}"
     topic = NewTopic(topic=name, num_partitions=1, replication_factor=len(cluster.nodes))
     admin.create_topics([topic], request_timeout=ADD_TOPIC_S)[name].result()
     return name
