@@ -20,7 +20,7 @@ from splitbrain.workloads.protocol import Workload
 
 INTRODUCTION: Final = """A client program for the workload $workload (docs/reference/client-protocol.md).
 
-Write `connect` and the function of each operation. Errors are classified for you: one of `connect` is "fail", since
+Write `connect` and the function of each operation. Errors are classified for you: one in `connect` is "fail", since
 nothing was sent, and any later one is "info", since the operation may have happened. Answer "fail" yourself only if
 your system says that it did nothing. Never retry. Before each run, splitbrain checks the answers shown below."""
 WIDTH: Final = 116

@@ -130,8 +130,7 @@ def _find_start_of_drains(history: History) -> int:
     marker = next((op.index for op in history.fault_events if op.f == FINAL_READS), None)
     if marker is None:
         return NEVER if history.header.plan else -1  # a run that was cut off has drained nothing
-    has_final_reads = bool((history.operations.invoke > marker).any())
-    return marker if has_final_reads else -1
+    return marker
 
 
 def _summarize_deliveries(acknowledged: int, unaccounted: int, redeliveries: int) -> str:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 from urllib.parse import unquote
@@ -192,22 +192,27 @@ def mask(text: str) -> str:
 def hiding(passwords: Iterable[str]) -> Iterator[None]:
     """Let `hide` remove these passwords, in all threads, for the duration of the block."""
     before = list(_hidden)
-    spellings = set()
-    for password in passwords:
-        without_shell_escapes = re.sub(r"\\(.)", r"\1", password.replace(r"'\''", "'"))
-        spellings |= {password, unquote(password), without_shell_escapes}
-    _hidden[:] = sorted(spellings, key=len, reverse=True)  # one may contain another
+    _hidden[:] = _list_spellings(passwords)
     try:
         yield
     finally:
         _hidden[:] = before
 
 
-def hide(text: str) -> str:
-    """Remove the passwords of the run that is under way. Without any, the text stays as it is."""
+def _list_spellings(passwords: Iterable[str]) -> list[str]:
+    """List how the passwords may appear in a text, the longest first, since one may contain another."""
+    spellings = set()
+    for password in passwords:
+        without_shell_escapes = re.sub(r"\\(.)", r"\1", password.replace(r"'\''", "'"))
+        spellings |= {password, unquote(password), without_shell_escapes}
+    return sorted(spellings, key=len, reverse=True)
+
+
+def hide(text: str, also: Sequence[str] = ()) -> str:
+    """Remove the passwords of the run that is under way, and those in `also`. Without any, the text stays as it is."""
     if OUR_PREFIX in text:
         text = OUR_PASSWORD.sub(MASK, text)
-    for password in _hidden:
+    for password in _list_spellings([*_hidden, *also]) if also else _hidden:
         if password in text:
             text = mask(text)
             if len(password) >= SHORTEST:

@@ -73,11 +73,11 @@ class ShellCommand:
         ending = "did not end in time" if status is None else f"gave exit status {status}"
         size = os.fstat(self._output.fileno()).st_size
         tail = os.pread(self._output.fileno(), TAIL_BYTES, max(0, size - TAIL_BYTES)).decode(errors="replace")
-        with passwords.hiding([*passwords.find_passwords(self._text), *_find_secret_variables()]):
-            last_line = passwords.hide(passwords.mask(tail.strip().rpartition("\n")[2]))
+        secrets = [*passwords.find_passwords(self._text), *_find_secret_variables()]
+        last_line = passwords.hide(passwords.mask(tail.strip().rpartition("\n")[2]), also=secrets)
         return f"{ending}: {last_line[-QUOTE_MAX:]}" if last_line else ending
 
 
 def _find_secret_variables() -> list[str]:
-    """Return the values of the environment variables whose names speak of a password, a token or the like."""
+    """Return the values of the environment variables whose names suggest a password, a token or the like."""
     return [value for name, value in os.environ.items() if value and passwords.NAME.search(name)]

@@ -25,7 +25,7 @@ SILENT_SHARE: Final = 0.25
 """The share of losses after which the connection stays silent. The others reset it, so that the client goes on."""
 DELAY_TIMEOUTS: Final = (0.1, 1.5)
 """The range of a fault's longest delay, in multiples of the clients' timeout."""
-DRAWN_TARGETS: Final = ("random", "one", "minority", "majority")
+DRAWN_TARGETS: Final = ("random", "one", "minority", "minority-third", "majority")
 
 
 class ClientFault:
@@ -50,11 +50,12 @@ class ClientFault:
         self._is_lifted = asyncio.Event()
 
     def choose_targets(self) -> Nodes:
-        """A target that is left to chance is drawn from the nodes that clients call."""
+        """Draw a random target from the nodes that clients call."""
         target = self._context.target
         nodes = self._context.cluster.called
-        if self._context.plan.has_roles and target not in (*DRAWN_TARGETS, *nodes):
-            target = "all"  # a leader or a follower is behind the application, where no client is
+        if self._context.plan.has_roles and target not in (*DRAWN_TARGETS, "none"):
+            # A leader or a follower is behind the application, where no client is.
+            target = ",".join(name for name in target.split(",") if name in nodes) or "all"
         if target in DRAWN_TARGETS:
             nodes = tuple(node for node in nodes if node in self._proxy.called_nodes) or nodes
         targets = resolve(target, nodes, self.view.leader, self._random, self.view.roles)
@@ -83,7 +84,7 @@ class ClientFault:
     async def on_message(self, connection: Connection, direction: Direction) -> None:
         if self._is_lifted.is_set() or connection.node not in self._nodes or not self._suits(connection, direction):
             return
-        is_first = self.count == 0  # even a short fault is to hit something
+        is_first = self.count == 0  # so that even a short fault hits something
         if is_first or self._random.random() < self._share:
             self.count += 1
             await self._hit(connection)

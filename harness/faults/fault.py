@@ -113,7 +113,7 @@ class FaultContext:
         program: The only program of these nodes to hit; "" for all.
         probed: The kinds of cuts that real traffic has tested in this run. All faults of a run share the set.
         run_id: Labels what a fault creates, so that `splitbrain cleanup` can find it.
-        at_end: Is closed however the run ends. A fault that would outlast the cluster leaves its undoing here.
+        at_end: Is closed however the run ends. A fault that would outlast the cluster registers its cleanup here.
     """
 
     kind: str

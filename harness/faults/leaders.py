@@ -9,7 +9,7 @@ It uses the first of these sources that works:
     turns     no leader can be seen, so faults target each node in turn
 
 Each change is an event of the history (`LEADER_SEEN`). Only a status can show several leaders (`shards.py`). Nothing
-is inferred where the history speaks against a single leader: where nodes take writes side by side, each for its own
+is inferred where the history suggests several leaders: where nodes take writes side by side, each for its own
 keys, or where the busiest node is only the one that a client has just asked.
 
 >>> star = {("n2", "n1"): Traffic(40, 9000), ("n1", "n2"): Traffic(40, 3000), ("n2", "n3"): Traffic(40, 9000)}

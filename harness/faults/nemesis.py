@@ -71,7 +71,7 @@ class FaultNemesis:
         self._plan = plan
         self._faults = list(faults)
         self._cluster = cluster
-        self._hit_nodes = plan.hit_nodes() if plan.services else cluster.nodes
+        self._targetable_nodes = plan.hit_nodes() if plan.services else cluster.nodes
         self._find_cluster_status = find_cluster_status
         self._find_lock_holder = find_lock_holder
         self._head_start_s = head_start_s
@@ -280,7 +280,7 @@ class FaultNemesis:
             self._stand_in_index += 1
         # An application has no leader, so the services behind it stand in.
         behind = self._cluster.uncalled - self._cluster.unlinked
-        nodes = [node for node in self._hit_nodes if node in behind] or self._hit_nodes
+        nodes = [node for node in self._targetable_nodes if node in behind] or self._targetable_nodes
         return nodes[self._stand_in_index % len(nodes)]
 
     def _choose_shard(self, fault: PlannedFault, shards: Sequence[Shard]) -> Shard:
@@ -300,13 +300,13 @@ class FaultNemesis:
         self, shard: Shard, cluster_status: ClusterStatus, others: Sequence[FaultRunner]
     ) -> Mapping[str, str]:
         """Like `_find_roles`. The followers are the nodes that lead no shard, those of this shard first."""
-        followers = [node for node in self._hit_nodes if cluster_status.role(node) != LEADER]
+        followers = [node for node in self._targetable_nodes if cluster_status.role(node) != LEADER]
         followers.sort(key=lambda node: node not in shard.members)
         numbered = {f"follower-{number}": node for number, node in enumerate(followers, 1)}
         return {**self._find_roles(followers, cluster_status.lease_holder, others), **numbered}
 
     def _list_others(self, leader: str | None) -> list[str]:
-        return [node for node in self._hit_nodes if node != leader]
+        return [node for node in self._targetable_nodes if node != leader]
 
     def _note_leader(self, leader: str | None) -> None:
         if leader is not None and leader != self._leader:

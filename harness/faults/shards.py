@@ -1,10 +1,10 @@
 """Works out the shards of a cluster, and the leader of each, from what its nodes say about themselves.
 
-The nodes that lead before the first fault found one shard each. A node that begins to lead later succeeds:
+Each node that leads before the first fault gets its own shard. A later leader replaces:
 
 1. the leader of the shard in which it was last seen; or else
-2. a leader that no longer says that it leads; or else
-3. a leader that a fault has hit, and that may not know of its successor.
+2. a leader that a fault has hit, and that may not know of its successor; or else
+3. a leader that no longer says that it leads.
 
 So a leader that is cut off and its successor are not taken for two shards.
 
@@ -65,14 +65,14 @@ class Shards:
         self._answers = answers
         self.replaced -= following
 
-        may_found = is_calm or not self._heard
-        if may_found:  # a leader that is slow to answer is known from its followers
+        may_add_shard = is_calm or not self._heard
+        if may_add_shard:  # a leader that is slow to answer is known from its followers
             named = set(filter(None, answers.values()))
             claiming += sorted(named - answers.keys() - self._heard)
         for node in claiming:
             if node in self.leaders.values():
                 continue
-            if not self.leaders or (may_found and node not in self._heard):
+            if not self.leaders or (may_add_shard and node not in self._heard):
                 self._appoint(node, next(self._numbers))
             else:
                 self._find_predecessor(node, hit)
@@ -99,15 +99,7 @@ class Shards:
 
     def _find_predecessor(self, node: str, hit: Set[str]) -> None:
         """Give a shard to a node that says that it leads, unless it only has not heard of its successor."""
-        own_shard = self._shard_of.get(node)
-        candidates = [own_shard] if own_shard in self.leaders else list(self.leaders)
-        vacant = [shard for shard in candidates if not self._claims(self.leaders[shard])]
-        if node in self.replaced:
-            # A successor that is silent without a fault may only be slow.
-            candidates = [shard for shard in vacant if self.leaders[shard] in {*self._answers, *hit}]
-        else:
-            struck = [shard for shard in candidates if self.leaders[shard] in hit]
-            candidates = [shard for shard in vacant if shard in struck] or struck or vacant or candidates
+        candidates = self._list_likeliest_shards(node, hit)
         if not candidates:
             return
 
@@ -120,6 +112,18 @@ class Shards:
         else:
             shard = next(self._numbers)  # the predecessor is a guess, so nothing may link the two
         self._appoint(node, shard)
+
+    def _list_likeliest_shards(self, node: str, hit: Set[str]) -> list[int]:
+        """List the shards that a new leader has most likely taken over."""
+        own_shard = self._shard_of.get(node)
+        possible = [own_shard] if own_shard in self.leaders else list(self.leaders)
+        vacant = [shard for shard in possible if not self._claims(self.leaders[shard])]
+        if node in self.replaced:
+            # A successor that is silent without a fault may only be slow.
+            return [shard for shard in vacant if self.leaders[shard] in {*self._answers, *hit}]
+        under_fault = [shard for shard in possible if self.leaders[shard] in hit]
+        vacant_under_fault = [shard for shard in vacant if shard in under_fault]
+        return vacant_under_fault or under_fault or vacant or possible
 
     def _appoint(self, node: str, shard: int) -> None:
         self.leaders[shard] = node

@@ -32,7 +32,7 @@ NOT_DONE: Final = frozenset({"no-target", "nothing-to-cut", "unknown-fault"})
 """The error codes with which the nemesis reports that it didn't attempt a fault."""
 NOTHING_TO_LIFT: Final = "nothing-to-lift"
 WITHOUT_PROOF: Final = "without_proof"
-"""The field of an injection that is true if only the success of the user's command speaks for the fault."""
+"""The field of an injection that is true if its only evidence is the success of the user's command."""
 
 
 @dataclass(frozen=True)

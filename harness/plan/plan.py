@@ -23,8 +23,8 @@ Fields = Mapping[str, Any]
 """The fields of a plan that a user has set, by name."""
 FAULT_FIELDS: Final = ("nemesis", "target", "partition", "interval_s", "duration_s", "combine", "faults")
 """The fields with which a user chooses faults, instead of the default episodes."""
-COMPOSE_FILES: Final = ("docker-compose.yml", "compose.yaml", "compose.yml", "docker-compose.yaml")
-"""The names that Compose looks for. The first is our default, and stands for all of them."""
+COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+"""The names that Compose looks for, in its order. The first is our default."""
 UPGRADE_OPTIONS: Final = ("upgrade_to", "upgrade_server", "upgrade_image")
 """The options that ask for a rolling upgrade."""
 
@@ -289,14 +289,16 @@ def read_fields(path: Path) -> dict[str, Any]:
         raise PlanError(f"{path}: {_describe_error(str(error))}") from error
     if path.suffix == ".toml" and fields.get("on") == "compose":
         options = fields.setdefault("options", {})
-        options["compose_file"] = _find_compose_file(path.parent, str(options.get("compose_file", COMPOSE_FILES[0])))
+        name = str(options.get("compose_file", COMPOSE_FILES[0]))
+        # If there is no such file beside the plan, its name counts from the current folder.
+        options["compose_file"] = str(find_compose_file(path.parent / name) or name)
     return fields
 
 
-def _find_compose_file(folder: Path, name: str) -> str:
-    """Return the path of a Compose file beside a plan. If there is none, its name counts from the current folder."""
-    names = COMPOSE_FILES if name == COMPOSE_FILES[0] else (name,)
-    return next((str(folder / candidate) for candidate in names if (folder / candidate).is_file()), name)
+def find_compose_file(named: Path = Path(COMPOSE_FILES[0])) -> Path | None:
+    """Return the file if it exists. Else, for a usual name, return the one that Compose would read in its folder."""
+    others = [named.with_name(name) for name in COMPOSE_FILES] if named.name in COMPOSE_FILES else []
+    return next((file for file in (named, *others) if file.is_file()), None)
 
 
 def read_plan(path: Path) -> Plan:

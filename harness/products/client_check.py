@@ -1,7 +1,7 @@
 """Checks a client program against the rules, before the history begins. A wrong client would get a server accused.
 
 The check sends the workload's examples (`client_examples.py`), each on a key that no workload uses. It must not blame
-the program for what a server does. So a wrong answer is a mistake only if it is the program's habit:
+the program for what a server does. So a wrong answer is a mistake only if the program gives it every time:
 
 - It comes `ATTEMPTS` times, each time on a new key, with every node asked, and a right one never comes.
 - If a replica that lags could explain it, the request is repeated for `LAG_S` seconds, and the answer stays wrong.
@@ -45,7 +45,7 @@ REQUEST_S: Final = 2.0
 SILENCE_S: Final = 0.3
 """The timeout of a write whose answer is held back. Every run waits this long, so it is short."""
 HANDSHAKE_MAX: Final = 10
-"""How many answers may precede that to the write itself, as in a login."""
+"""How many answers, such as a login's, may come before the write's."""
 OTHER_VALUE: Final = 58
 QUOTE_MAX: Final = 120
 UNSUPPORTED: Final = "unsupported"
@@ -64,7 +64,7 @@ class Caller(Protocol):
 
 
 @dataclass(frozen=True)
-class Wrong:
+class WrongAnswer:
     """An answer that differs from the example.
 
     Attributes:
@@ -93,6 +93,9 @@ class ClientCheck:
         open_caller: Opens a session with the addresses of a cluster, at one node.
         sanitize: Takes a request and its completion, and turns a malformed one into an `info`, as `AnswerCheck` does.
         may_lag_forever: Whether the system promises no fresh reads, so that even a long lag is no mistake.
+
+    Attributes:
+        mistakes: What `find_mistakes` has found so far, by cause: the rule, and what the program answered.
     """
 
     def __init__(
@@ -104,6 +107,7 @@ class ClientCheck:
         *,
         may_lag_forever: bool,
     ) -> None:
+        self.mistakes: dict[tuple[str, str], str] = {}
         self._cluster = cluster
         self._nodes = list(nodes)  # the one that answered last comes first
         self._open_caller = open_caller
@@ -113,54 +117,52 @@ class ClientCheck:
         self._has_lag = False
         self._lag_deadline_s: float | None = None
 
-    async def find_mistakes(self, examples: Sequence[Example]) -> list[str]:
-        """Describe each mistake: the rule, and what the program answered. The first example is a write and a read."""
-        mistakes: dict[tuple[str, str], str] = {}
+    async def find_mistakes(self, examples: Sequence[Example]) -> None:
+        """Send the examples, and note each mistake at once. The first example is a write and a read."""
         loop = asyncio.get_running_loop()
         give_up_s = loop.time() + FIRST_SUCCESS_S
         for example in examples:
-            wrong = await self._find_habit(example)
+            wrong = await self._find_repeated_mistake(example)
             while wrong is None and not self._has_success and loop.time() < give_up_s:
                 await asyncio.sleep(PAUSE_S)
-                wrong = await self._find_habit(example)
+                wrong = await self._find_repeated_mistake(example)
             if wrong is not None and _is_refusal(wrong):
                 wrong = await self._confirm_refusal(example, control=examples[0])
             if wrong is not None:
                 cause = (wrong.request.f, _describe_kind(wrong))  # one cause often shows in several examples
-                mistakes.setdefault(cause, _describe(wrong, example))
+                self.mistakes.setdefault(cause, _describe(wrong, example))
             elif not self._has_success:
                 break
         if examples and self._has_success and (wrong := await self._lose_answers(examples[0])):
-            mistakes.setdefault((wrong.request.f, _describe_kind(wrong)), _describe(wrong, examples[0]))
-        return list(mistakes.values())
+            self.mistakes.setdefault((wrong.request.f, _describe_kind(wrong)), _describe(wrong, examples[0]))
 
     # ── on a healthy system ──────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _find_habit(self, example: Example) -> Wrong | None:
+    async def _find_repeated_mistake(self, example: Example) -> WrongAnswer | None:
         """Return a wrong answer to the example, if the program never gives a right one."""
-        wrongs: list[Wrong] = []
+        wrong_answers: list[WrongAnswer] = []
         nodes = list(self._nodes)
-        while nodes and len(wrongs) < ATTEMPTS:
+        while nodes and len(wrong_answers) < ATTEMPTS:
             for node in list(nodes):
                 result = await self._attempt(example, node)
                 if result == RIGHT:
                     self._nodes.sort(key=lambda other: other != node)
                     return None
-                if isinstance(result, Wrong):
-                    wrongs.append(result)
+                if isinstance(result, WrongAnswer):
+                    wrong_answers.append(result)
                 else:
                     nodes.remove(node)
-        if len(wrongs) < ATTEMPTS:
+        if len(wrong_answers) < ATTEMPTS:
             return None
-        lagging = [wrong for wrong in wrongs if wrong.may_be_lag]
+        lagging = [wrong for wrong in wrong_answers if wrong.may_be_lag]
         if lagging and await self._catches_up(lagging):
             return None
         if lagging and self._may_lag_forever:
             LOG.warning("Either your system lags, or the program has a mistake. %s", _describe(lagging[0], example))
             return None
-        return next((wrong for wrong in wrongs if not wrong.may_be_lag), wrongs[0])
+        return next((wrong for wrong in wrong_answers if not wrong.may_be_lag), wrong_answers[0])
 
-    async def _confirm_refusal(self, example: Example, control: Example) -> Wrong | None:
+    async def _confirm_refusal(self, example: Example, control: Example) -> WrongAnswer | None:
         """Return the refusal of an example if it comes between two successes, and so is not due to an election."""
         if example is control:
             return None
@@ -168,9 +170,9 @@ class ClientCheck:
         before = await self._attempt(control, node)
         result = await self._attempt(example, node)
         after = await self._attempt(control, node)
-        return result if isinstance(result, Wrong) and UNCLEAR not in (before, after) else None
+        return result if isinstance(result, WrongAnswer) and UNCLEAR not in (before, after) else None
 
-    async def _attempt(self, example: Example, node: str) -> Wrong | str:
+    async def _attempt(self, example: Example, node: str) -> WrongAnswer | str:
         """Send an example on a new key. Returns its first wrong answer, or else `RIGHT` or `UNCLEAR`."""
         key = self._make_key()
         async with aclosing(self._open_caller(self._cluster, node)) as caller:
@@ -182,20 +184,23 @@ class ClientCheck:
                     continue
                 if judgement == WRONG or (example.must_succeed and not _is_silence(completion)):
                     may_be_lag = index > 0 and _could_be_stale(exchange, key, completion)
-                    return Wrong(node, exchange, request, completion, may_be_lag=may_be_lag)
+                    return WrongAnswer(node, exchange, request, completion, may_be_lag=may_be_lag)
                 if completion.type == "fail" and index == 0 and await self._has_happened(example, key, caller):
-                    return Wrong(node, exchange, request, completion, rule=WRONG_FAIL)
+                    return WrongAnswer(node, exchange, request, completion, rule=WRONG_FAIL)
                 return UNCLEAR
         return RIGHT
 
-    async def _catches_up(self, wrongs: Sequence[Wrong]) -> bool:
-        """Repeat these requests until one is answered rightly. All examples together wait for at most `LAG_S`."""
+    async def _catches_up(self, wrong_answers: Sequence[WrongAnswer]) -> bool:
+        """Repeat these requests until one gets the right answer. All examples together wait for at most `LAG_S`.
+
+        Once one has caught up, the system is known to lag, and later stale answers are excused without a repeat.
+        """
         loop = asyncio.get_running_loop()
         if self._lag_deadline_s is None:
             self._lag_deadline_s = loop.time() + LAG_S
         while not self._has_lag and loop.time() < self._lag_deadline_s:
             await asyncio.sleep(PAUSE_S)
-            for wrong in wrongs:
+            for wrong in wrong_answers:
                 async with aclosing(self._open_caller(self._cluster, wrong.node)) as caller:
                     completion = await self._call(caller, wrong.request)
                 if _judge(wrong.exchange, _find_key(wrong.request), completion) == RIGHT:
@@ -213,13 +218,13 @@ class ClientCheck:
 
     # ── with a lost answer ───────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _lose_answers(self, example: Example) -> Wrong | None:
+    async def _lose_answers(self, example: Example) -> WrongAnswer | None:
         """Lose the answer to a write, once by a reset and once by silence. Returns the program's mistake."""
         if len(example.exchanges) != 2:
             return None
         addresses = {node: self._cluster.address(node) for node in self._cluster.called}
         async with ClientProxy.open(copy.copy(self._cluster), members_at(addresses, {})) as proxy:
-            # Resets cost no time, so they find out which of the answers is that to the write.
+            # Resets cost no time, so they find out which of the answers is the write's.
             for spared in range(HANDSHAKE_MAX):
                 result = await self._write_through(proxy, example, spared, is_silent=False)
                 if result == RIGHT:
@@ -227,12 +232,12 @@ class ClientCheck:
                     break
                 if result != UNCLEAR:
                     break
-        return result if isinstance(result, Wrong) else None
+        return result if isinstance(result, WrongAnswer) else None
 
     async def _write_through(
         self, proxy: ClientProxy, example: Example, spared: int, *, is_silent: bool
-    ) -> Wrong | str:
-        """Write through the proxy, which loses the answer that follows the `spared` ones, and read past it.
+    ) -> WrongAnswer | str:
+        """Write through the proxy, which loses the answer after the `spared` ones. Read directly from the server.
 
         Returns:
             The mistake, `RIGHT`, `BYPASSED`, or `UNCLEAR` if the loss came before the write had happened.
@@ -243,32 +248,33 @@ class ClientCheck:
         request = _build_request(write, key)
         settled: Op | None = None  # what a read returns once the write has happened
 
-        async def look() -> None:
+        async def read_after_loss() -> None:
             nonlocal settled
             if await self._has_happened(example, key, direct):
                 if write.f == "write":  # else a second arrival of the write would leave no trace
                     await self._call(direct, replace(request, value=OTHER_VALUE))
                 settled = await self._call(direct, _build_request(read, key))
 
-        loss = _AnswerLoss(spared, look, silence_s=2 * SILENCE_S if is_silent else 0.0)
+        loss = _AnswerLoss(spared, read_after_loss, silence_s=2 * SILENCE_S if is_silent else 0.0)
         proxy.disturbances = [loss]
         async with (
             aclosing(self._open_caller(self._cluster, node)) as direct,
             aclosing(self._open_caller(proxy.cluster, node)) as disturbed,
         ):
             completion = await disturbed.invoke(request, SILENCE_S if is_silent else REQUEST_S / 2)
-            if loss.looking is None:  # the program does not speak TCP, or knows another address
+            if loss.reading is None:  # the program does not speak TCP, or knows another address
                 return BYPASSED
-            await loss.looking
+            await loss.reading
             if settled is None:
                 return UNCLEAR
             if completion.type == "fail":
-                return Wrong(node, write, request, completion, rule=WRONG_FAIL)
+                return WrongAnswer(node, write, request, completion, rule=WRONG_FAIL)
             if not loss.has_seen_more:
                 return RIGHT
             last = await self._call(direct, _build_request(read, key))
+        # A repeated write has replaced `OTHER_VALUE` again; a repeated append or increment has changed the value.
         if settled.type == last.type == "ok" and settled.value != last.value and last.value not in (None, OTHER_VALUE):
-            return Wrong(node, write, request, completion, rule=NO_RETRY)
+            return WrongAnswer(node, write, request, completion, rule=NO_RETRY)
         return RIGHT
 
     # ── helpers ──────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -284,29 +290,29 @@ class ClientCheck:
 
 
 class _AnswerLoss:
-    """A `Disturbance` that lets some answers pass, and loses the next one. Before the client notices, it calls `look`.
+    """A `Disturbance` that lets some answers pass, and loses the next one. Before the client notices, it calls `read`.
 
     Attributes:
-        looking: That call; None while no answer is lost.
+        reading: That call; None while no answer is lost.
         has_seen_more: Whether the client has used another connection since.
     """
 
-    def __init__(self, spared: int, look: Callable[[], Coroutine[Any, Any, None]], silence_s: float) -> None:
-        self.looking: asyncio.Task[None] | None = None
+    def __init__(self, spared: int, read: Callable[[], Coroutine[Any, Any, None]], silence_s: float) -> None:
+        self.reading: asyncio.Task[None] | None = None
         self.has_seen_more = False
         self._spared = spared
-        self._look = look
+        self._read = read
         self._silence_s = silence_s
 
     async def on_message(self, connection: Connection, direction: Direction) -> None:
-        if self.looking is not None:
+        if self.reading is not None:
             self.has_seen_more = True
         elif direction == "answer" and self._spared > 0:
             self._spared -= 1
         elif direction == "answer":
             connection.is_broken = True
-            self.looking = asyncio.create_task(self._look())
-            await asyncio.wait([self.looking])
+            self.reading = asyncio.create_task(self._read())
+            await asyncio.wait([self.reading])
             await asyncio.sleep(self._silence_s)
             connection.reset()
 
@@ -327,10 +333,7 @@ def _judge(exchange: Exchange, key: str, completion: Op) -> str:
         return WRONG
     is_mismatch = error.startswith("mismatch") or (completion.type == "ok" and completion.value is False)
     if exchange.f == "cas" and (is_mismatch or completion.type == "ok"):
-        names_found = is_mismatch and isinstance(completion.value, list) and len(completion.value) == 3
-        if names_found and exchange.error and json.dumps(completion.value[2]) != json.dumps(exchange.answer):
-            return WRONG
-        return RIGHT if is_mismatch == bool(exchange.error) else WRONG
+        return _judge_cas(exchange, completion, is_mismatch=is_mismatch)
     if completion.type == "fail" and error == "empty":  # the same as an `ok` with null
         return RIGHT if exchange.answer is None else WRONG
     if completion.type != "ok":
@@ -344,6 +347,14 @@ def _judge(exchange: Exchange, key: str, completion: Op) -> str:
     if isinstance(found, dict) and isinstance(exchange.answer, dict):  # its order and further entries do no harm
         found = {name: found.get(name) for name in exchange.answer}
     return RIGHT if json.dumps(found) in right else WRONG
+
+
+def _judge_cas(exchange: Exchange, completion: Op, *, is_mismatch: bool) -> str:
+    """A mismatch may name the value that it found, after the old and the new one. That must be right too."""
+    names_found = is_mismatch and isinstance(completion.value, list) and len(completion.value) == 3
+    if names_found and exchange.error and json.dumps(completion.value[2]) != json.dumps(exchange.answer):
+        return WRONG
+    return RIGHT if is_mismatch == bool(exchange.error) else WRONG
 
 
 def _list_numbers(value: Any, key: str) -> list[str]:
@@ -363,7 +374,7 @@ def _could_be_stale(exchange: Exchange, key: str, completion: Op) -> bool:
     return not is_formal and not _contains(completion.value, exchange, key)
 
 
-def _is_refusal(wrong: Wrong) -> bool:
+def _is_refusal(wrong: WrongAnswer) -> bool:
     return not wrong.rule and _judge(wrong.exchange, _find_key(wrong.request), wrong.completion) == UNCLEAR
 
 
@@ -371,7 +382,7 @@ def _is_silence(completion: Op) -> bool:
     return (completion.error or "").startswith("timeout")
 
 
-def _describe_kind(wrong: Wrong) -> str:
+def _describe_kind(wrong: WrongAnswer) -> str:
     """Name the kind of a wrong answer, so that two with the same cause are reported once."""
     error = wrong.completion.error or ""
     if error.startswith((MALFORMED, UNSUPPORTED)) or wrong.rule:
@@ -381,7 +392,7 @@ def _describe_kind(wrong: Wrong) -> str:
     return "type" if _contains(wrong.completion.value, wrong.exchange, _find_key(wrong.request)) else "value"
 
 
-def _describe(wrong: Wrong, example: Example) -> str:
+def _describe(wrong: WrongAnswer, example: Example) -> str:
     """Say which rule the program breaks, and with which answer."""
     completion = wrong.completion
     error = completion.error or ""

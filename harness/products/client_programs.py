@@ -10,7 +10,6 @@ program serves its worker; there are at most `PROGRAMS_PER_WORKER` times as many
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import copy
 import itertools
 import re
@@ -390,7 +389,7 @@ async def check_program(
     examples = [example for example in examples if not plan.options.get(example.unless)]
     if not examples or not plan.options.get(CHECK_CLIENT.name, True):
         return
-    # A program that has had the proxy's addresses might keep them. So it is one of its own, which serves no worker.
+    # A program that has had the proxy's addresses might keep them. So the check starts a separate program.
     disturbed = ClientPrograms(plan, workload)
     processes = itertools.count(FIRST_CHECKING_PROCESS, step=10)
 
@@ -412,14 +411,14 @@ async def check_program(
         sanitize,
         may_lag_forever=bool(promised) and promised.isdisjoint(FRESH_READS),
     )
-    mistakes = []
     try:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(CHECK_S):
-                mistakes = await check.find_mistakes(examples)
+        async with asyncio.timeout(CHECK_S):
+            await check.find_mistakes(examples)
+    except TimeoutError:
+        LOG.warning("The check of the client program did not end within %g s, so it may have missed mistakes.", CHECK_S)
     finally:
         await disturbed.close()
-    if mistakes:
+    if mistakes := check.mistakes.values():
         listed = " ".join(f"({number}) {mistake}" for number, mistake in enumerate(mistakes, start=1))
         raise WrongClientError(
             f"The client program breaks the rules on a healthy system, so nothing was tested. {listed}"
@@ -451,6 +450,10 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
     def client(cluster: Cluster, home: str, options: Mapping[str, Any], _seed: int) -> ProgramClient:
         return ProgramClient(programs, cluster, home, options)
 
+    async def close_clients() -> None:
+        await programs.close()
+        await system.close_clients()
+
     # The system may be of any class, so the copy gets instance attributes, which hide the class attributes.
     vars(changed).update(
         operations=workload.operations,
@@ -460,7 +463,7 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
         client=client,
         wait_ready=wait_ready,
         check_clients=partial(check_program, programs, plan, workload),
-        close_clients=programs.close,
+        close_clients=close_clients,
         can_read_replicas=lambda: False,  # only the programs know where they keep a key
         can_digest_replicas=lambda: False,
         can_make_leaders=lambda: False,

@@ -18,6 +18,7 @@ import os
 import re
 import secrets
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 from urllib.parse import parse_qsl, unquote
@@ -47,6 +48,8 @@ NOT_ALLOWED: Final = re.compile(
 """Errors that waiting rarely cures."""
 NOT_ALLOWED_S: Final = 8.0
 """How long such an error may last. A server that is new may still be creating its accounts."""
+WITHOUT_TLS: Final = ("false", "disable", "disabled", "allow", "prefer", "preferred")
+"""The values of a parameter about TLS that do not demand it, in the spellings of all drivers."""
 RETRY_S: Final = 0.2
 REMOVE_S: Final = 15.0
 CALL_S: Final = 5.0
@@ -143,7 +146,7 @@ def _asks_for_tls(url: ClientUrl) -> bool:
     if url.scheme in ("rediss", "valkeys"):
         return True
     values = [value for name, value in url.parameters.items() if re.search("ssl|tls|cert", name, re.IGNORECASE)]
-    return any(value.lower() not in ("false", "disable", "allow", "prefer") for value in values)
+    return any(value.lower() not in WITHOUT_TLS for value in values)
 
 
 def _read_variable(text: str) -> str:
@@ -153,7 +156,7 @@ def _read_variable(text: str) -> str:
         return ""
     name = match[1] or match[2]
     if not os.environ.get(name):
-        raise PlanError(f"--client uses the variable ${name}, which is not set. To pass a $ on as it is, write %24.")
+        raise PlanError(f"--client uses the variable ${name}, which is not set. For a literal $, write %24.")
     return os.environ[name]
 
 
@@ -174,7 +177,7 @@ class UrlClients(System):
     """
 
     keeps_runs_apart = True
-    has_shards = True  # a user's servers may
+    has_shards = True  # the user's servers may be sharded
     known_parameters: Collection[str] | None = ()
     tells_roles = False
 
@@ -190,7 +193,8 @@ class UrlClients(System):
             self.why_no_proxy = "with TLS, clients may check the server's name, which a proxy does not have"
         self.data_name = ""
         self.servers: Cluster | None = None
-        self._has_told_a_role = False
+        self._half_prepared: Cluster | None = None  # where `prepare` has failed, perhaps after it created something
+        self._has_reported_role = False
         known = self.known_parameters
         for name in url.parameters:
             if known is not None and name not in known:
@@ -246,8 +250,8 @@ class UrlClients(System):
         if self.servers is None or self.are_nodes_assumed():
             return unknown
         status = System.find_leaders(self, await self.statuses(self.members_of(cluster)))
-        self._has_told_a_role |= bool(status.answers)
-        return status if self._has_told_a_role else unknown
+        self._has_reported_role |= bool(status.answers)
+        return status if self._has_reported_role else unknown
 
     async def begin_run(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
         """Create the run's data, as soon as the cluster allows it. `deadline_s` is a time on the event loop's clock.
@@ -265,26 +269,40 @@ class UrlClients(System):
                 return
             except Exception as error:  # a driver may raise anything
                 reason = _describe(error)
-                if NOT_ALLOWED.search(reason):
-                    give_up_s = min(give_up_s, loop.time() + NOT_ALLOWED_S)
+                is_refused = NOT_ALLOWED.search(reason) is not None
+                give_up_s = min(give_up_s, loop.time() + NOT_ALLOWED_S) if is_refused else deadline_s
                 if loop.time() >= give_up_s:
                     self.servers = None
+                    self._half_prepared = cluster
                     raise SetupError(f"The {self.url.scheme}:// client cannot create its data: {reason}.") from error
             await self.check_servers(cluster)
             await asyncio.sleep(RETRY_S)
 
     async def end_run(self, *, removes: bool) -> None:
         """Remove the run's data if asked to, and close what the clients share."""
+        servers = self.servers or self._half_prepared
         try:
-            if removes and self.servers is not None:
+            if removes and servers is not None:
                 async with asyncio.timeout(REMOVE_S):
-                    await call(self.remove, self.members_of(self.servers))
+                    await self._remove_through_any_node(servers)
         except Exception as error:  # a driver may raise anything
             message = "The data of this run, %s, is still on the servers: %s."
+            if self.servers is None:
+                message = "If this run has created %s, it is still on the servers: %s."
             logging.getLogger("servers").warning(message, self.data_name, _describe(error))
         finally:
-            self.servers = None
+            self.servers = self._half_prepared = None
             await self.close_clients()
+
+    async def _remove_through_any_node(self, servers: Cluster) -> None:
+        """Call `remove` with each node in the first place, until it succeeds. Raises the last error."""
+        members = self.members_of(servers)
+        for _ in members.nodes[1:]:
+            with suppress(Exception):  # a driver may raise anything
+                await call(self.remove, members)
+                return
+            members.nodes = (*members.nodes[1:], members.nodes[0])
+        await call(self.remove, members)
 
     def _fill_in_url(self, servers: Cluster) -> dict[str, tuple[str, int]]:
         """Return the address that the URL names for each node that clients call. Several hosts take turns."""
@@ -348,6 +366,7 @@ def with_url_clients(system: System, clients: UrlClients, plan: Plan) -> System:
 
     async def close_clients() -> None:
         await clients.end_run(removes=outlives_run)
+        await system.close_clients()
 
     async def cluster_status(cluster: Cluster) -> ClusterStatus:
         status = await system.cluster_status(cluster)

@@ -11,6 +11,7 @@ import asyncio
 import base64
 import copy
 import secrets
+import uuid  # noqa: TID251 - with ids from the seed, a repeated run would look like a retry of the first one
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -33,8 +34,8 @@ from splitbrain.harness.products.client_urls import ClientUrl, UrlClients
 from splitbrain.harness.products.http import open_pool, send_request
 from splitbrain.harness.products.http_requests import (
     OPTIONS,
+    AnswerShapeError,
     Api,
-    MisfitError,
     Request,
     find_value,
     format_values,
@@ -58,6 +59,7 @@ TRIAL_S: Final = 5.0
 CATCH_UP_S: Final = 10.0
 """How long the trial waits until a read shows a change. Reads may lag: that is for the run to judge."""
 POLL_S: Final = 0.2
+NULL_ATTEMPTS: Final = 3
 TRIAL_VALUES: Final = (41, 42, 43)
 
 
@@ -148,7 +150,7 @@ class HttpClient:
             return op.fail(reason, node=node) if is_read else op.info(reason, node=node)
         try:
             return self._complete(op, request, status, answer, node)
-        except MisfitError as error:
+        except AnswerShapeError as error:
             flag = format_flag(request.option)
             return op.info(f"{MALFORMED}{flag} got {answer!r:.{QUOTE_MAX}}, but {error}", node=node)
 
@@ -160,7 +162,7 @@ class HttpClient:
         self._thread.shutdown(wait=False)
 
     async def _send(self, request: Request, op: Op, node: str) -> tuple[int, Any]:
-        path, body, headers = request.fill_in(format_values(op.f, op.key, op.value, _make_id()))
+        path, body, headers = request.fill_in(format_values(op.f, op.key, op.value, str(uuid.uuid4())))
         url = self._service.url
         path = quote(f"/{url.path}".rstrip("/")) + path
         headers = self._service.build_headers(node) | headers
@@ -203,19 +205,13 @@ class HttpClient:
         if isinstance(empty, list):
             return _require(list, "a list", value)
         if isinstance(value, dict | list):
-            raise MisfitError("that is no single value: say where the value is, as in `-> data.value`")
+            raise AnswerShapeError("that is not a single value: say where the value is, as in `-> data.value`")
         return value if empty is None else _require(int, "a whole number", value)
-
-
-def _make_id() -> str:
-    """Return a random UUID. No seed decides it, or a repeated run would look like a retry of the first one."""
-    digits = secrets.token_hex(15)
-    return f"{digits[:8]}-{digits[8:12]}-4{digits[12:15]}-8{digits[15:18]}-{digits[18:]}"
 
 
 def _require(kind: type, words: str, value: Any) -> Any:
     if type(value) is not kind:
-        raise MisfitError(f"{value!r:.{QUOTE_MAX}} is not {words}: say where that is, as in `-> data.value`")
+        raise AnswerShapeError(f"{value!r:.{QUOTE_MAX}} is not {words}: say where that is, as in `-> data.value`")
     return value
 
 
@@ -295,8 +291,17 @@ class Trial:
                 f"{self._name('cas')} succeeded although the key did not hold {{old}}."
                 " If the answer says whether it wrote, name that field, as in `-> succeeded`."
             )
-        creation = await self._client.invoke(Op(f="cas", key=f"{key}-new", value=[None, first], node=self._node))
-        self._service.takes_null = creation.type == "ok"
+        self._service.takes_null = await self._creates_from_null(key)
+
+    async def _creates_from_null(self, key: str) -> bool:
+        """An error may be a passing one, or the service's answer to null. So it is tried a few times."""
+        for attempt in range(NULL_ATTEMPTS):
+            op = Op(f="cas", key=f"{key}-new{attempt}", value=[None, TRIAL_VALUES[0]], node=self._node)
+            creation = await self._client.invoke(op)
+            if creation.type == "ok" or creation.error == "mismatch":
+                return creation.type == "ok"
+            await asyncio.sleep(POLL_S)
+        return False
 
     async def _wait_for(self, key: str, expected: Any, *, after: str) -> None:
         loop = asyncio.get_running_loop()

@@ -54,7 +54,7 @@ PLACEHOLDER: Final = re.compile(r"\$\{(?P<variable>\w+)\}|\{(?P<name>[A-Za-z_]\w
 NUMBER: Final = re.compile(r"-?\d{1,19}(?:\.0*)?")
 
 
-class MisfitError(Exception):
+class AnswerShapeError(Exception):
     """An answer lacks the value, or has one of the wrong shape. The message is a clause."""
 
 
@@ -150,7 +150,7 @@ def find_value(answer: Any, place: str) -> Any:
             the end, a part that is missing is None. "" and "." are the whole answer.
 
     Raises:
-        MisfitError: The answer has no such part.
+        AnswerShapeError: The answer has no such part.
 
     >>> find_value({"cart": {"lines": [{"sku": "3"}, {"sku": 4}]}}, "cart.lines.*.sku")
     [3, 4]
@@ -161,7 +161,7 @@ def find_value(answer: Any, place: str) -> Any:
     except LookupError:
         if place.endswith("?"):
             return None
-        raise MisfitError(f"it has no `{place}`") from None
+        raise AnswerShapeError(f"it has no `{place}`") from None
 
 
 def _follow(part: Any, steps: list[str]) -> Any:
@@ -210,7 +210,7 @@ def _parse_headers(flag: str, text: str) -> dict[str, str]:
     for line in filter(None, map(str.strip, text.splitlines())):
         match = HEADER.fullmatch(line)
         if match is None:
-            raise PlanError(f"{flag}: {line!r} is no header, such as 'Name: value'. A body belongs behind the path.")
+            raise PlanError(f"{flag}: {line!r} is not a header, such as 'Name: value'. A body goes after the path.")
         headers[match["name"].title()] = match["value"]
     return headers
 
@@ -232,7 +232,7 @@ def _check_placeholders(request: Request) -> None:
     used = [match["name"] for match in PLACEHOLDER.finditer(text) if match["name"]]
     for name in used:
         if name not in known:
-            raise PlanError(f"{flag}: {{{name}}} is no placeholder of this request.{suggest_name(name, known)}")
+            raise PlanError(f"{flag}: {{{name}}} is not a placeholder of this request.{suggest_name(name, known)}")
     for name in needed:
         if name not in used:
             raise PlanError(f"{flag} must contain {{{name}}}.")

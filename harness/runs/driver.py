@@ -1,4 +1,4 @@
-"""The seam by which code outside the harness, such as a pytest test, takes the place of a run's generators.
+"""Lets code outside the harness, such as a pytest test, replace a run's generators.
 
 The controller starts the cluster, heals it, watches it and tears it down as in any run. The driver decides which
 operations and faults happen in between, and when.

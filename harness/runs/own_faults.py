@@ -7,7 +7,7 @@
 `declare_own_faults` makes each a `FaultKind` that is found by its name, like any other. The commands are always those
 of the run's own plan.
 
-The lifting command is written to a ledger before the fault is injected, and struck out once it has succeeded. So it
+The lifting command is written to a ledger before the fault is injected, and removed once it has succeeded. So it
 runs however the run ends, or else in `splitbrain cleanup`.
 """
 

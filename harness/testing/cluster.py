@@ -61,7 +61,7 @@ WITH_RESULT: Final = READS | {"txn", "increment", "acquire", "generate"}
 
 @dataclass
 class RecordedCall:
-    """One call of the test. The block of `RunningCluster.record` fills it in.
+    """One call of the test. The block of `DrivenCluster.record` fills it in.
 
     Attributes:
         value: The result, such as what a read returned; None if the key is absent.
@@ -79,7 +79,7 @@ class RecordedCall:
         self.error = error
 
 
-class RunningCluster:
+class DrivenCluster:
     """The value of the fixture `cluster`.
 
     Attributes:

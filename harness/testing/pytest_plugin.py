@@ -34,7 +34,7 @@ from splitbrain.harness.testing.seeds import MARK, SimulateArguments
 
 if TYPE_CHECKING:
     from splitbrain.harness.runs.finished import FinishedRun
-    from splitbrain.harness.testing.cluster import DrivenRun, RunningCluster
+    from splitbrain.harness.testing.cluster import DrivenCluster, DrivenRun
 
 SEEDS_DEFAULT: Final = 20
 SHRINK_BUDGET_S: Final = 30.0
@@ -196,10 +196,10 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> None:
 
 
 @pytest.fixture
-def cluster(request: pytest.FixtureRequest) -> Iterator[RunningCluster]:
+def cluster(request: pytest.FixtureRequest) -> Iterator[DrivenCluster]:
     """Real servers and their faults, as the mark `cluster` describes them. The test's recorded calls are judged."""
     from splitbrain.harness.archive.store import default_store
-    from splitbrain.harness.testing.cluster import DrivenRun, RunningCluster, resolve_for_test
+    from splitbrain.harness.testing.cluster import DrivenCluster, DrivenRun, resolve_for_test
 
     run = None
     try:
@@ -216,7 +216,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[RunningCluster]:
         raise
     else:
         request.node.stash[DRIVEN_RUN] = run
-        yield RunningCluster(run)
+        yield DrivenCluster(run)
         run.finish()
         return
     pytest.fail(message, pytrace=False)

@@ -23,7 +23,7 @@ BEFORE_ANSWER_NS: Final = 1_000_000
 
 
 def select_shards(events: Sequence[LogEvent], example: AnomalyExample, history: History) -> Sequence[LogEvent]:
-    """Leave out the events of the shards that served none of the example's operations; of all, if that is unknown."""
+    """Keep only the events of shards that served the example. If those are unknown, drop all shard events."""
     elections = _list_elections(events)
     if not elections or example.fault:
         return events

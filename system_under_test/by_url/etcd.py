@@ -38,7 +38,7 @@ def rename_keys(message: Any, rename: Callable[[bytes], bytes]) -> Any:
     return renamed
 
 
-class PrefixedStore(EtcdStore):
+class PrefixedEtcdStore(EtcdStore):
     """A connection that logs in, and sees only the keys of the run."""
 
     def __init__(self, clients: EtcdByUrl, node: sb.Node, serializable: bool, deadline_s: float) -> None:
@@ -90,9 +90,9 @@ class EtcdByUrl(UrlClients, WatchableEtcd):
         with sb.open_http(node, timeout_s=STATUS_S, tls=node.members.login.get("tls")) as http:
             return read_status(http)
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> PrefixedStore:
-        return PrefixedStore(self, node, serializable=options["read"] == "serializable", deadline_s=deadline_s)
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> PrefixedEtcdStore:
+        return PrefixedEtcdStore(self, node, serializable=options["read"] == "serializable", deadline_s=deadline_s)
 
     def remove(self, cluster: sb.Members) -> None:
-        with closing(PrefixedStore(self, cluster.nodes[0], serializable=False, deadline_s=CALL_S)) as store:
+        with closing(PrefixedEtcdStore(self, cluster.nodes[0], serializable=False, deadline_s=CALL_S)) as store:
             store.ask("kv/deleterange", **encode_range("", "\U0010ffff"))

@@ -22,7 +22,7 @@ from splitbrain.harness.products.sql import READ_OPTION
 from splitbrain.system_under_test.mongodb import CAUSAL_SESSIONS, CLIENT, READ_CONCERN, WRITE_CONCERN, Mongodb
 from splitbrain.system_under_test.mongodb_client import DATABASE, MongodbStore
 
-OURS_TO_CHOOSE = ("retrywrites", "retryreads", "directconnection", "w", "readpreference", "readconcernlevel")
+IGNORED_PARAMETERS = ("retrywrites", "retryreads", "directconnection", "w", "readpreference", "readconcernlevel")
 """Parameters that a URL often has, and that are ignored: a test never retries, and has options for the others."""
 
 
@@ -39,7 +39,7 @@ class MongodbByUrl(UrlClients, Mongodb):
         if self.url.user:
             login = {"username": self.url.user, "password": self.url.password, "authsource": self.url.path or "admin"}
         parameters = {name.lower(): value for name, value in self.url.parameters.items()}
-        return login | {name: value for name, value in parameters.items() if name not in OURS_TO_CHOOSE}
+        return login | {name: value for name, value in parameters.items() if name not in IGNORED_PARAMETERS}
 
     def find_level(self, options: Mapping[str, Any]) -> str:
         is_snapshot = options["read_concern"] in ("linearizable", "snapshot")

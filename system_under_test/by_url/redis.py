@@ -30,7 +30,7 @@ WAIT_REPLICAS = sb.Option(
 )
 
 
-class PrefixedStore(RedisStore):
+class PrefixedRedisStore(RedisStore):
     """Keeps to the run's own keys, and finds the primary without a Sentinel."""
 
     def __init__(self, clients: RedisByUrl, node: sb.Node, replicas: int, deadline_s: float) -> None:
@@ -70,7 +70,7 @@ def _is_primary(connection: Any) -> bool:
         raise
 
 
-class ShardedStore(PrefixedStore):
+class ShardedStore(PrefixedRedisStore):
     """Follows the redirections of cluster mode, and remembers which server owns a key."""
 
     def __init__(self, clients: RedisByUrl, node: sb.Node, replicas: int, deadline_s: float) -> None:
@@ -175,8 +175,8 @@ class RedisByUrl(UrlClients, sb.KeyValue):
         name = self.announced.get(f"{host}:{port}", "") if primary is None else primary.name
         return sb.Status(leads=False, follows=name)
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> PrefixedStore:
-        store = ShardedStore if self.announced else PrefixedStore
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> PrefixedRedisStore:
+        store = ShardedStore if self.announced else PrefixedRedisStore
         return store(self, node, replicas=options[WAIT_REPLICAS.name], deadline_s=deadline_s)
 
     def remove(self, cluster: sb.Members) -> None:

@@ -9,9 +9,9 @@ from typing import Final
 
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli.init import plans
-from splitbrain.harness.cli.init.compose_file import find_compose_file
 from splitbrain.harness.cli.init.system_file import write_system
 from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.plan.plan import find_compose_file
 from splitbrain.workloads.starters import LANGUAGES, format_starter
 
 DESCRIPTION: Final = """Write plan.toml, a short test for what is in this folder. In a Compose file,
@@ -59,7 +59,7 @@ def main(argv: Sequence[str]) -> int:
             sys.stdout.write(f"\nBuild it with: {command}\n")
         return 0
 
-    compose_file = Path(args.subject) if args.subject else find_compose_file(Path())
+    compose_file = Path(args.subject) if args.subject else find_compose_file()
     draft = plans.draft_for_compose(compose_file, starter) if compose_file else plans.draft_without_compose(starter)
     files = {plans.PLAN_FILE: draft.plan}
     if draft.starter:
@@ -78,7 +78,7 @@ def _choose_starter(file: Path | None, workload: str | None) -> plans.Starter | 
     usual = plans.Starter()
     starter = plans.Starter(file or usual.file, workload or usual.workload)
     if starter.file.suffix not in LANGUAGES:
-        raise UsageError(f"--client: the name must end in {', '.join(LANGUAGES)}. For another language, translate one.")
+        raise UsageError(f"--client: the name must end in {', '.join(LANGUAGES)}. For another language, port one.")
     return starter
 
 

@@ -13,8 +13,6 @@ import yaml
 
 from splitbrain.harness.base.errors import UsageError
 
-USUAL_NAMES: Final = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
-"""In the order in which Docker Compose looks for them."""
 VARIABLE: Final = re.compile(r"\$\$|\$\{(\w+)(?::?-([^}]*)|:?\?[^}]*)?\}|\$(\w+)")
 ONE_OFF: Final = re.compile(r"(?:^|[-_])(?:init|setup|seed|migrat\w+|bootstrap|backup|creator)(?:$|[-_])")
 """Names of services that do one job beside a database, often with its image."""
@@ -26,7 +24,7 @@ class ComposeService:
 
     Attributes:
         image: Without registry, owner and tag: "postgres". "" if it is only built.
-        build: Its build context; "" if it has none.
+        build: What it is built from: the context, the Dockerfile and the stage. "" if it is not built.
         ports: The container's own TCP ports, in the order of the file.
         environment: As written, with `${VARIABLES}`.
         command: Its entrypoint and command, as one line.
@@ -48,11 +46,6 @@ class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no type hint
 
 
 _Loader.add_constructor("tag:yaml.org,2002:int", yaml.SafeLoader.construct_yaml_str)
-
-
-def find_compose_file(folder: Path) -> Path | None:
-    """Return the file that `docker compose up` would read in this folder."""
-    return next((folder / name for name in USUAL_NAMES if (folder / name).is_file()), None)
 
 
 def read_services(file: Path) -> list[ComposeService]:
@@ -132,9 +125,6 @@ def _list_awaited(definition: Mapping[str, Any]) -> list[str]:
 
 def _parse_service(name: str, definition: Mapping[str, Any], variables: Mapping[str, str]) -> ComposeService:
     image = interpolate(definition.get("image", ""), variables)
-    build = definition.get("build", "")
-    if isinstance(build, dict):
-        build = build.get("context", ".")
     environment = definition.get("environment") or {}
     if isinstance(environment, list):  # NAME=VALUE
         environment = dict(entry.partition("=")[::2] for entry in environment)
@@ -143,13 +133,20 @@ def _parse_service(name: str, definition: Mapping[str, Any], variables: Mapping[
     return ComposeService(
         name=name,
         image=re.split("[:@]", image.rpartition("/")[2])[0],
-        build=build,
+        build=_describe_build(definition.get("build")),
         ports=tuple(port for port in ports if port is not None),
         environment={key: str(value) for key, value in environment.items() if value},
         command=f"{_join(definition.get('entrypoint'))} {_join(definition.get('command'))}".strip(),
         health_check=_join((definition.get("healthcheck") or {}).get("test")),
         has_dependencies=bool(definition.get("depends_on")),
     )
+
+
+def _describe_build(build: str | Mapping[str, str] | None) -> str:
+    if not build:
+        return ""
+    fields = {"context": build} if isinstance(build, str) else build
+    return f"{fields.get('context', '.')} {fields.get('dockerfile', 'Dockerfile')} {fields.get('target', '')}"
 
 
 def _parse_port(entry: str | Mapping[str, str], variables: Mapping[str, str]) -> int | None:

@@ -33,7 +33,7 @@ class Database:
     """A kind of database.
 
     Attributes:
-        scheme: That of its client's URL. Without such a client, the user gets a client program.
+        scheme: The URL scheme of its client. Without such a client, the user gets a client program.
         port: Its usual port.
         images: The names of its images, without owner and tag.
         find_login: Given the settings and the command of a service.

@@ -14,13 +14,13 @@ from typing import Final
 from splitbrain.harness.base import registry
 from splitbrain.harness.cli.init.compose_file import (
     ComposeService,
-    find_compose_file,
     interpolate,
     name_variables,
     read_services,
     read_variables,
 )
 from splitbrain.harness.cli.init.databases import DATABASES, Database, Login, find_database
+from splitbrain.harness.plan.plan import find_compose_file
 
 PLAN_FILE: Final = "plan.toml"
 INTERPRETERS: Final = {".py": "python3", ".mjs": "node"}
@@ -194,7 +194,13 @@ def _find_web_services(services: Sequence[ComposeService]) -> list[ComposeServic
     if not candidates:
         return []
     best = max(candidates, key=lambda service: (bool(service.build), service.has_dependencies))
-    return [service for service in candidates if (service.image, service.build) == (best.image, best.build)]
+    return [service for service in candidates if _identify_program(service) == _identify_program(best)]
+
+
+def _identify_program(service: ComposeService) -> tuple[str, str, str]:
+    """Return what twins have in common. Their commands may differ in flags and in numbers."""
+    before_flags = f" {service.command}".partition(" --")[0]
+    return service.image, service.build, re.sub(r"\d+", "", before_flags)
 
 
 def _find_http_port(service: ComposeService) -> int | None:
@@ -235,7 +241,7 @@ def _find_login(database: Database, nodes: Sequence[ComposeService], file: Path)
 
 
 def _format_up(file: Path) -> str:
-    if file == find_compose_file(Path()):
+    if file == find_compose_file():
         return "docker compose up -d --build"
     return shlex.join(["docker", "compose", "-f", str(file), "up", "-d", "--build"])
 

@@ -29,7 +29,13 @@ from splitbrain.harness.environments.compose.containers import (
     UserProcesses,
 )
 from splitbrain.harness.environments.compose.guard import end_guard, start_guard
-from splitbrain.harness.environments.compose.services import LABEL, Choice, Entry, choose_network, get_service_name
+from splitbrain.harness.environments.compose.services import (
+    LABEL,
+    Entry,
+    ServiceSelection,
+    choose_network,
+    get_service_name,
+)
 from splitbrain.harness.environments.docker.containers import RUN_LABEL
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
@@ -37,7 +43,7 @@ from splitbrain.harness.environments.docker.loopback import enter_namespace_with
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import CLIENTS, Cluster, Option, list_capabilities
 from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan.plan import COMPOSE_FILES, Service
+from splitbrain.harness.plan.plan import COMPOSE_FILES, Service, find_compose_file
 
 OPTIONS: Final = (
     Option("compose_file", default=COMPOSE_FILES[0], help="compose: the file of the running project"),
@@ -67,8 +73,8 @@ class ComposeEnvironment(Environment):
             entries = find_containers(client, options)
             helpers = client.api.containers(filters={"label": RUN_LABEL})
         running = {get_service_name(entry) for entry in entries}
-        choice = Choice.of(options)
-        missing = [name for name in choice.named if name not in running]
+        selection = ServiceSelection.parse(options)
+        missing = [name for name in selection.named if name not in running]
         if missing or not running:
             to_start = missing if running else []  # a service needs those that the options do not name
             command = shlex.join(["docker", "compose", "-f", str(_find_file(options)), "up", "-d", *to_start])
@@ -82,22 +88,22 @@ class ComposeEnvironment(Environment):
         for helper in helpers:
             if helper["HostConfig"]["NetworkMode"] in networks:
                 return f"the run {helper['Labels'][RUN_LABEL]} is testing these containers; wait until it ends"
-        return choice.why_roles_are_needed(entries) or None
+        return selection.why_roles_are_needed(entries) or None
 
     def count(self, options: Mapping[str, Any]) -> int:
         with connect() as client:
             return len(find_containers(client, options))
 
     def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
-        choice = Choice.of(options)
-        if not choice.called and not choice.hit:
+        selection = ServiceSelection.parse(options)
+        if not selection.called and not selection.hit:
             return ()
         with connect() as client:
-            return tuple(choice.describe(entry) for entry in find_containers(client, options))
+            return tuple(selection.describe(entry) for entry in find_containers(client, options))
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        choice = Choice.of(options)
-        if choice.called or len(set(choice.ports.values())) > 1:
+        selection = ServiceSelection.parse(options)
+        if selection.called or len(set(selection.ports.values())) > 1:
             return {"ports": "the services have no port in common; use a partition"}
         return {}
 
@@ -115,14 +121,14 @@ class ComposeEnvironment(Environment):
             entries = dict(zip(nodes, find_containers(client, options), strict=True))
             names = {node: entry["Names"][0].lstrip("/") for node, entry in entries.items()}
             self.tell(", ".join(f"{node} is {name}" for node, name in names.items()), "")
-            choice = Choice.of(options)
-            network = choose_network(list(entries.values()), choice)
+            selection = ServiceSelection.parse(options)
+            network = choose_network(list(entries.values()), selection)
             usual_port = 0 if options.get("server_port") == 0 else system.port  # 0: nobody has named the port
             containers = {}
             for node, entry in entries.items():
-                port = choice.find_port(entry, usual_port)
+                port = selection.find_port(entry, usual_port)
                 containers[node] = UserContainer(client, run_id, image, node, entry["Id"], port, network)
-            uncalled = {node for node, entry in entries.items() if not choice.describe(entry).is_called}
+            uncalled = {node for node, entry in entries.items() if not selection.describe(entry).is_called}
             cluster = ComposeCluster(client, containers, system.ports, run_id, system.lifecycle, uncalled)
             cluster.unlinked = {node for node in nodes if network not in entries[node]["NetworkSettings"]["Networks"]}
             guard = start_guard([entry["Id"] for entry in entries.values()])
@@ -157,13 +163,11 @@ def find_containers(client: DockerClient, options: Mapping[str, Any]) -> list[En
     project = os.environ.get("COMPOSE_PROJECT_NAME")
     project_label = f"{LABEL}.project={project}" if project else f"{LABEL}.project"
     running = client.api.containers(filters={"label": [f"{LABEL}.oneoff=False", project_label], "status": "running"})
-    return Choice.of(options).select([entry for entry in running if is_of_file(entry["Labels"])])
+    return ServiceSelection.parse(options).select([entry for entry in running if is_of_file(entry["Labels"])])
 
 
 def _find_file(options: Mapping[str, Any]) -> Path:
     named = Path(options["compose_file"])
-    candidates = [named.with_name(name) for name in COMPOSE_FILES] if named.name == COMPOSE_FILES[0] else [named]
-    for file in candidates:
-        if file.exists():
-            return file
+    if file := find_compose_file(named):
+        return file
     raise UsageError(f"There is no {named}; name the file with --compose-file.")

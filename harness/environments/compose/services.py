@@ -24,7 +24,7 @@ Entry = Mapping[str, Any]
 
 
 @dataclass(frozen=True)
-class Choice:
+class ServiceSelection:
     """The services that the options name.
 
     Attributes:
@@ -38,7 +38,7 @@ class Choice:
     ports: Mapping[str, int]
 
     @classmethod
-    def of(cls, options: Mapping[str, Any]) -> Choice:
+    def parse(cls, options: Mapping[str, Any]) -> ServiceSelection:
         """Read the options. Raises `UsageError` for a malformed port."""
         names: dict[str, list[str]] = {}
         ports = {}
@@ -120,14 +120,14 @@ def list_ports(entry: Entry, *, published: bool = False) -> set[int]:
     return {int(port["PrivatePort"]) for port in ports if not published or port.get("PublicPort")}
 
 
-def choose_network(entries: Sequence[Entry], choice: Choice) -> str:
+def choose_network(entries: Sequence[Entry], selection: ServiceSelection) -> str:
     """Return the network in which links are cut: the one with the most nodes that faults hit, then the most nodes."""
     members: Counter[str] = Counter()
     hit: Counter[str] = Counter()
     for entry in entries:
         networks = list(entry["NetworkSettings"]["Networks"])
         members.update(networks)
-        service = choice.describe(entry)
-        if service.name in choice.hit or not (choice.hit or service.is_called):
+        service = selection.describe(entry)
+        if service.name in selection.hit or not (selection.hit or service.is_called):
             hit.update(networks)
     return max(sorted(members), key=lambda name: (hit[name], members[name]), default="")

@@ -50,6 +50,7 @@ def test_check_allows_a_redelivery_and_needs_a_drain_for_a_loss(steps, options, 
     ("steps", "answer"),
     [
         ([PUT, EMPTY], "unknown"),
+        ([PUT, EMPTY, (FINAL_READS, None)], "unknown"),
         ([PUT, EMPTY, (FINAL_READS, None), ("enqueue", 2)], "unknown"),
         ([PUT, (FINAL_READS, None), EMPTY], "invalid"),
     ],

@@ -143,3 +143,28 @@ def test_a_refusal_changes_no_file(file: str, text: str, words: list[str], messa
     assert main(["init", *words]) == 254
     assert message in " ".join(capsys.readouterr().err.split())
     assert {path.name: path.read_text() for path in Path().iterdir()} == {file: text}
+
+
+@pytest.mark.parametrize(
+    ("second", "is_twin"),
+    [
+        ("build: {context: .}, command: serve n2 --join app", True),
+        ("build: ., command: render", False),
+        ("build: {dockerfile: other}, command: serve n1", False),
+        ("build: {target: other}, command: serve n1", False),
+    ],
+)
+def test_only_services_that_run_the_same_program_are_called_together(second: str, is_twin: bool) -> None:
+    first = "build: ., command: serve n1"
+    options = init(f"  app: {{{first}, ports: [80]}}\n  second: {{{second}, ports: [80]}}\n  db: {{image: redis}}")
+    assert ("second" in options["call"]) == is_twin
+
+
+@pytest.mark.parametrize(
+    ("line", "found"), [("", "compose.yml"), ('compose_file = "docker-compose.yml"', "docker-compose.yml")]
+)
+def test_a_plan_takes_the_file_that_compose_prefers_unless_it_names_one(line: str, found: str) -> None:
+    Path("compose.yml").touch()
+    Path("docker-compose.yml").touch()
+    PLAN.write_text(f'on = "compose"\n[options]\n{line}')
+    assert read_fields(PLAN)["options"]["compose_file"] == found

@@ -3,23 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import shlex
 from base64 import b64encode
-from unittest.mock import MagicMock
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 from redis import exceptions
 
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import MissingDriverError, PlanError
+from splitbrain.harness.base.errors import MissingDriverError, PlanError, SetupError
 from splitbrain.harness.cli.plan_arguments import parse
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.products import client_urls
+from splitbrain.harness.products.client_programs import with_client_programs
 from splitbrain.harness.products.client_urls import find_url_clients, parse_url
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.system_under_test import redis
 from splitbrain.system_under_test.by_url.etcd import rename_keys
 from splitbrain.system_under_test.by_url.sql import OwnTable
+from splitbrain.system_under_test.mongodb import Mongodb
 from tests.support.clusters import ClusterAt
 
 CLUSTER = ClusterAt({"n1": ("10.0.0.1", 7000), "n2": ("10.0.0.2", 7000)})
@@ -121,3 +126,52 @@ def test_statements_and_ranges_stay_within_the_data_of_the_run() -> None:
         return {"compare": [{"key": b64encode(prefix + b"a").decode(), "range_end": b64encode(prefix + b"z").decode()}]}
 
     assert rename_keys(build_request(b""), lambda key: b"ours/" + key) == build_request(b"ours/")
+
+
+@pytest.mark.parametrize(("mode", "has_tls"), [("DISABLED", False), ("PREFERRED", False), ("REQUIRED", True)])
+def test_only_tls_keeps_the_proxy_out(mode: str, has_tls: bool) -> None:
+    assert bool(find_url_clients({"client": f"mysql://db?ssl-mode={mode}"}).why_no_proxy) == has_tls
+
+
+def test_a_refused_login_that_passes_does_not_shorten_the_start_limit(monkeypatch) -> None:
+    monkeypatch.setattr(client_urls, "NOT_ALLOWED_S", 0.01)
+    monkeypatch.setattr(client_urls, "RETRY_S", 0.02)
+    clients = find_url_clients({"client": "redis://{host}:{port}"})
+    clients.prepare = AsyncMock(side_effect=[OSError("database does not exist"), ConnectionRefusedError(), None])
+    clients.check_servers = AsyncMock()
+    asyncio.run(clients.begin_run(CLUSTER, {}, deadline_s=math.inf))
+    assert clients.prepare.call_count == 3
+
+
+def test_what_a_failed_start_has_created_is_removed_through_a_node_that_answers() -> None:
+    asked = []
+
+    async def remove(members) -> None:
+        asked.append(members.nodes[0].name)
+        if asked[-1] == "n1":
+            raise ConnectionRefusedError
+
+    clients = find_url_clients({"client": "redis://{host}:{port}"})
+    clients.prepare = AsyncMock(side_effect=ConnectionRefusedError)
+    clients.remove = remove
+    with pytest.raises(SetupError, match="cannot create its data"):
+        asyncio.run(clients.begin_run(CLUSTER, {}, deadline_s=0))
+    asyncio.run(clients.end_run(removes=True))
+    assert asked == ["n1", "n2"]
+
+
+@pytest.mark.parametrize("client", ["mongodb://{host}:{port}", "./client.py"])
+def test_the_drivers_of_a_product_are_closed_although_other_clients_ran(monkeypatch, client: str) -> None:
+    closed = []
+
+    async def close_clients(system) -> None:
+        closed.append(type(system))
+
+    monkeypatch.setattr(Mongodb, "close_clients", close_clients)
+    plan = Plan(on="docker", options={"client": client})
+    if clients := find_url_clients(plan.options):
+        system = client_urls.with_url_clients(Mongodb(), clients, plan)
+    else:
+        system = with_client_programs(Mongodb(), plan, registry.load("workloads", "register"))
+    asyncio.run(system.close_clients())
+    assert Mongodb in closed

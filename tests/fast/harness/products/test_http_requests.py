@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.products.http_requests import MisfitError, find_value, format_values, parse_api
+from splitbrain.harness.products.http_requests import AnswerShapeError, find_value, format_values, parse_api
 from splitbrain.harness.runs.resolve import resolve
 
 READ = {"http_read": "GET /items/{key}"}
@@ -46,7 +46,7 @@ def test_the_value_is_found(answer: Any, place: str, value: Any) -> None:
 
 
 def test_a_missing_value_is_not_taken_for_an_absent_key() -> None:
-    with pytest.raises(MisfitError, match="no `value`"):
+    with pytest.raises(AnswerShapeError, match="no `value`"):
         find_value({"error": "try again"}, "value")
 
 

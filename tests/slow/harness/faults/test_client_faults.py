@@ -3,6 +3,7 @@
 import asyncio
 import socket
 from contextlib import asynccontextmanager, closing, suppress
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -183,3 +184,12 @@ def test_a_hunt_leaves_them_out_if_clients_check_the_name_of_the_server(mode, ha
     options = {"client": f"postgresql://127.0.0.1:1/db?sslmode={mode}"}
     swarm = Swarm({"options": options, "own_faults": own_faults})
     assert ("lost-answer" in swarm.faults.names) == has_them
+
+
+@pytest.mark.parametrize(("target", "count"), [("n1", 1), ("n1,n2", 2), ("minority-third", 1), ("leader", 3)])
+def test_in_a_service_only_a_target_behind_the_application_stands_for_all_called_nodes(target, count):
+    context = MagicMock(target=target, random=Streams(0).stream("faults"))
+    context.plan.has_roles = True
+    context.cluster.called = ("n1", "n2", "n3")
+    context.cluster.proxy = MagicMock(ClientProxy, called_nodes=set())
+    assert len(find_fault("lost-answer").make(context).choose_targets()) == count

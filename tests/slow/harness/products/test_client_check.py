@@ -11,12 +11,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
 from splitbrain.harness.history.files import read_content
+from splitbrain.harness.products.client_check import ClientCheck
 from splitbrain.workloads.starters import format_starter
 
 CLIENT = """
@@ -149,6 +151,13 @@ def test_a_wrong_program_gets_one_sentence_and_no_verdict(run, habit: str, sente
     assert sentence in output
     assert "(2)" not in output
     assert "VIOLATION" not in output
+
+
+def test_a_check_that_runs_out_of_time_keeps_what_it_has_found(run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ClientCheck, "_lose_answers", AsyncMock(side_effect=TimeoutError))
+    code, output = run("null-is-a-text")
+    assert code == 254
+    assert "A cas from null means" in output
 
 
 @pytest.mark.real_time

@@ -127,12 +127,24 @@ def test_null_is_not_sent_to_a_service_that_does_not_take_it_for_absent(store: S
     assert (completion.type, store.ids) == ("fail", [])
 
 
+def test_one_error_in_the_trial_does_not_rule_null_out(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    statuses = iter([503, 200, 200])
+    usual = store.answer
+
+    def answer(method: str, key: str, body: Any) -> tuple[int, Any]:
+        return (next(statuses), {}) if method == "PATCH" and body[0] is None else usual(method, key, body)
+
+    monkeypatch.setattr(store, "answer", answer)
+    [completion] = send(store, REGISTER, Op(f="cas", key="new", value=[None, 1]))
+    assert completion.type == "ok"
+
+
 @pytest.mark.parametrize(
     ("mistake", "message"),
     [
         ({"http_absent": "410"}, "--http-absent"),
         ({"http_mismatch": "409"}, "--http-mismatch"),
-        ({"http_read": "GET /{key}"}, "no single value"),
+        ({"http_read": "GET /{key}"}, "not a single value"),
         ({"http_read": "GET /{key} -> data"}, "no `data`"),
         ({"http_read": "GET /other-{key} -> value"}, "the same object"),
         ({"http_cas": "PUT /{key} {value}\nIf-Match: {old}"}, "succeeded although"),

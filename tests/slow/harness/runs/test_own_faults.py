@@ -6,6 +6,8 @@ import pytest
 
 from splitbrain.harness.archive import trust
 from splitbrain.harness.base.errors import InfrastructureError, PlanError
+from splitbrain.harness.base.passwords import hiding
+from splitbrain.harness.base.shell import ShellCommand
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.environments.ledger import remove_leftovers
 from splitbrain.harness.environments.running.environment import RunningCluster
@@ -150,3 +152,10 @@ def test_a_mistake_is_refused_before_anything_runs(fields, reason):
     with pytest.raises(PlanError) as refusal:
         resolve(fields)
     assert reason in str(refusal.value)
+
+
+def test_the_output_of_a_command_hides_both_its_own_passwords_and_those_of_the_run(monkeypatch):
+    monkeypatch.setenv("API_TOKEN", "swordfish")
+    with hiding(["hunter2"]), ShellCommand("echo hunter2 and $API_TOKEN") as command:
+        command.wait(60)
+        assert command.describe() == "gave exit status 0: *** and ***"

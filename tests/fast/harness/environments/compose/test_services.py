@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli.subject import find_subject
-from splitbrain.harness.environments.compose.services import Choice, choose_network, get_service_name
+from splitbrain.harness.environments.compose.services import ServiceSelection, choose_network, get_service_name
 from splitbrain.harness.faults.schedule.episodes import list_feasible
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import read_fields
@@ -28,12 +28,12 @@ PROJECT = [DB, WORKER, WEB]
 
 
 def test_clients_call_some_services_and_faults_hit_others() -> None:
-    choice = Choice.of({"call": "web", "hit": "db"})
-    entries = choice.select(PROJECT)
-    plan = Plan(nodes=3, services=tuple(map(choice.describe, entries)))
+    selection = ServiceSelection.parse({"call": "web", "hit": "db"})
+    entries = selection.select(PROJECT)
+    plan = Plan(nodes=3, services=tuple(map(selection.describe, entries)))
     assert list(map(get_service_name, entries)) == ["web", "db", "worker"]
     assert (plan.called_nodes(), plan.hit_nodes(), plan.has_roles) == (("n1",), ("n2",), True)
-    assert choose_network(entries, choice) == "back"
+    assert choose_network(entries, selection) == "back"
 
 
 def test_a_plan_without_roles_is_stored_as_before() -> None:
@@ -42,17 +42,17 @@ def test_a_plan_without_roles_is_stored_as_before() -> None:
 
 
 def test_each_service_has_its_own_port() -> None:
-    assert [Choice.of({"call": "web"}).find_port(entry, 0) for entry in PROJECT] == [5432, 0, 8080]
-    assert [Choice.of({"call": "web"}).find_port(entry, 81) for entry in PROJECT] == [5432, 0, 81]
-    assert Choice.of({"call": "web:80"}).find_port(WEB, 81) == 80
+    assert [ServiceSelection.parse({"call": "web"}).find_port(entry, 0) for entry in PROJECT] == [5432, 0, 8080]
+    assert [ServiceSelection.parse({"call": "web"}).find_port(entry, 81) for entry in PROJECT] == [5432, 0, 81]
+    assert ServiceSelection.parse({"call": "web:80"}).find_port(WEB, 81) == 80
     with pytest.raises(UsageError, match="--call worker:PORT"):
-        Choice.of({"call": "worker"}).find_port(WORKER, 0)
+        ServiceSelection.parse({"call": "worker"}).find_port(WORKER, 0)
 
 
 def test_different_servers_are_not_taken_for_one_cluster() -> None:
-    assert "--call SERVICE" in Choice.of({}).why_roles_are_needed(PROJECT)
-    assert not Choice.of({"call": "web"}).why_roles_are_needed(PROJECT)
-    assert not Choice.of({}).why_roles_are_needed([DB, container("standby", 5432)])
+    assert "--call SERVICE" in ServiceSelection.parse({}).why_roles_are_needed(PROJECT)
+    assert not ServiceSelection.parse({"call": "web"}).why_roles_are_needed(PROJECT)
+    assert not ServiceSelection.parse({}).why_roles_are_needed([DB, container("standby", 5432)])
 
 
 def test_services_and_replicas_get_different_episodes() -> None:
