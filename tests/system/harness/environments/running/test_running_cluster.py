@@ -1,5 +1,6 @@
 """An etcd cluster that was started by hand is tested with a fault from commands, which is lifted however a run ends."""
 
+import asyncio
 import json
 import os
 import signal
@@ -12,7 +13,12 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.products import open_http
+from splitbrain.harness.products.client_urls import find_url_clients
+from splitbrain.system_under_test.etcd import ask, encode, encode_range
 from tests.support import ROOT
+from tests.support.clusters import ClusterAt
 
 pytestmark = pytest.mark.etcd
 
@@ -124,3 +130,28 @@ def test_cleanup_lifts_the_fault_after_kill_9(cluster):
     output = subprocess.check_output(command, cwd="/", env=cluster.variables, text=True, timeout=LIMIT_S)
     assert "fault suspend, of the run" in output
     assert not cluster.is_suspended()
+
+
+def test_the_clients_of_a_url_remove_their_own_keys_and_no_others(cluster):
+    ports = [int(address.rpartition(":")[2]) for address in cluster.addresses.split(",")]
+    servers = ClusterAt({node: ("127.0.0.1", port) for node, port in zip(NODES, ports, strict=True)})
+    clients = find_url_clients({"client": "etcd://{host}:{port}/shop"})
+    options = {"read": "linearizable", "deadline_s": LIMIT_S}
+    foreign_key = encode("/shop/theirs")
+
+    async def run():
+        await clients.begin_run(servers, options, asyncio.get_running_loop().time() + LIMIT_S)
+        client = clients.client(servers, "n1", options, 0)
+        assert (await client.invoke(Op(f="write", key="k", value=1))).type == "ok"
+        await client.close()
+        with open_http(clients.members_of(servers)["n1"], timeout_s=LIMIT_S) as http:
+
+            def list_keys():
+                return [entry["key"] for entry in ask(http, "kv/range", **encode_range("/shop/", "/shop0"))["kvs"]]
+
+            ask(http, "kv/put", key=foreign_key)
+            assert len(list_keys()) == 2
+            await clients.end_run(removes=True)
+            assert list_keys() == [foreign_key]
+
+    asyncio.run(run())
