@@ -27,6 +27,7 @@ def node_whose_servers_wrote(*logs: list[bytes]) -> node.DockerNode:
         client=SimpleNamespace(api=api), threads=threads, control=None, run_id="", product=product, options={}, image=""
     )
     test.data = "/data"
+    test.is_traced = False
     container: Any = SimpleNamespace(node="n1", address="10.0.0.1")
     return node.DockerNode(test, container, None, Endpoint(host=container.address, ports={}, ssh_port=22))
 
