@@ -11,12 +11,13 @@ The password that we generate for a cluster (`make_password`) has a fixed format
 
 from __future__ import annotations
 
+import os
 import re
 import secrets
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
-from urllib.parse import unquote
+from urllib.parse import quote, unquote
 
 MASK: Final = "***"
 NAME: Final = re.compile(
@@ -51,7 +52,13 @@ _PLACES: Final = (
     r"\b(?:mysql|mariadb)[\w-]*(?: [^\n;|&]*?)? -p(?!ort\b)" + _VALUE,  # mysql -pX
     r"\b(?:redis|valkey)-cli(?: [^\n;|&]*?)? -a +" + _VALUE,  # redis-cli -a X
     r"\b(?:mongosh|mongo|cqlsh|sshpass)(?: [^\n;|&]*?)? -p +" + _VALUE,  # mongosh -p X
-    r"""(?i:authorization: *(?:bearer|basic)) +(?P<bare>[^\s'"\\]+)""",  # Authorization: Bearer X
+    r"""(?i:authorization: *(?:[a-z]+ +)?+)(?P<bare>[^\s'"\\]+)""",  # Authorization: Bearer X, or another scheme
+    # X-Api-Key: X, on a line of its own
+    rf"(?im:^[ \t]*(?:[\w-]*?{NAME.pattern}|(?!.*idempot)[\w-]+-key)): *(?!/)(?P<bare>[^\s${{]+)(?!\S)",
+    r"""(?i:\bcookie): *[\w.-]+=(?P<bare>[^\n'"${]+)(?![^\n'"])""",  # Cookie: session=X
+    r"""[?&](?:key|sig|signature)=(?P<bare>[\w%+=-]{8,})(?![^\s&'"])""",  # ?key=X, but no file
+    # A text that is one URL. No shell reads it, so X may have spaces and quotes.
+    rf"\A[\w+.-]+://[^\s:/@]*:(?!{_MORE_HOSTS})(?!(?:\d+|\$?\{{\w+\}}|\$\w+)/)(?P<bare>.+)@[^\s@]*\Z",
 )
 """Where a password X can stand. The patterns stay text: most commands never need them, and compiling takes 10 ms."""
 _NO_PASSWORD: Final = re.compile(
@@ -65,6 +72,7 @@ _LOWER_CASE_VARIABLE: Final = re.compile(r"\$[a-z]\w*")
 """In single quotes this is a password. '$NAME' is taken for a variable, which an outer shell may fill in."""
 _CHOICE: Final = re.compile(r"(?<!\$)\{choose:([^{}]*)\}")
 _CHOICE_VALUE: Final = re.compile(r"(?:^|,|->)((?:(?!->)[^,])*)")
+_VARIABLE: Final = re.compile(r"\$\{?(\w+)\}?")
 SHORTEST: Final = 4
 """A shorter password is masked only in its place. Elsewhere it would match ordinary text."""
 
@@ -161,6 +169,19 @@ def find_passwords(text: str) -> list[str]:
     return list(dict.fromkeys(passwords))
 
 
+def find_variable_passwords(text: str) -> list[str]:
+    """Return the values of the variables in a text that stand in a password's place, or are named like one."""
+    values = {name: os.environ[name] for name in _VARIABLE.findall(text) if os.environ.get(name)}
+    if not values:
+        return []
+    placed = find_passwords(_VARIABLE.sub(lambda match: f"variable{match[1]}0", text))
+    return [
+        value
+        for name, value in values.items()
+        if NAME.search(name) or any(f"variable{name}0" in password for password in placed)
+    ]
+
+
 def mask(text: str) -> str:
     """Replace the passwords in a command or a URL. A distinctive one is replaced wherever it occurs there.
 
@@ -204,7 +225,7 @@ def _list_spellings(passwords: Iterable[str]) -> list[str]:
     spellings = set()
     for password in passwords:
         without_shell_escapes = re.sub(r"\\(.)", r"\1", password.replace(r"'\''", "'"))
-        spellings |= {password, unquote(password), without_shell_escapes}
+        spellings |= {password, unquote(password), quote(password, safe=""), without_shell_escapes}
     return sorted(spellings, key=len, reverse=True)
 
 

@@ -19,6 +19,7 @@ from contextlib import contextmanager, suppress
 from threading import Event, Semaphore, Thread
 from typing import TYPE_CHECKING, Any, Final
 
+from splitbrain.harness.base import clock
 from splitbrain.harness.interfaces.product_protocol import Node
 
 if TYPE_CHECKING:
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 
     from urllib3 import BaseHTTPResponse, HTTPConnectionPool
 
+PIECE_BYTES: Final = 65_536
 LINES_AHEAD: Final = 256
 """A stream reads no further ahead of its client, so that the server notices a slow consumer."""
 
@@ -76,12 +78,23 @@ def open_pool(host: str, port: int, timeout_s: float, certified_name: str | None
 
 
 def send_request(
-    http: HTTPConnectionPool, method: str, path: str, body: bytes | None, headers: Mapping[str, str]
+    http: HTTPConnectionPool, method: str, path: str, body: bytes | None, headers: Mapping[str, str], timeout_s: float
 ) -> tuple[int, Any]:
-    """Like `request_json`, with a body that is encoded already. A redirection is returned, and not followed."""
+    """Like `request_json`, with a body that is encoded already. A redirection is returned, and not followed.
+
+    `timeout_s` limits the whole answer. The pool's timeout limits only each piece, and an answer may never end.
+    """
+    deadline_ns = clock.monotonic_ns() + timeout_s * 1e9
+    pieces = []
     with _builtin_errors():
-        response = http.urlopen(method, path, body=body, headers=headers, redirect=False)
-    return response.status, _decode(response.data)
+        response = http.urlopen(method, path, body=body, headers=headers, redirect=False, preload_content=False)
+        while piece := response.read1(PIECE_BYTES, decode_content=True):
+            pieces.append(piece)
+            if clock.monotonic_ns() > deadline_ns:
+                response.close()
+                raise TimeoutError("the answer did not end")
+        response.release_conn()
+    return response.status, _decode(b"".join(pieces))
 
 
 class JsonStream:
@@ -156,7 +169,7 @@ def _decode(data: bytes) -> Any:
     text = data.decode(errors="replace")
     try:
         return json.loads(text or "null")
-    except ValueError:
+    except (ValueError, RecursionError):
         return text
 
 

@@ -21,7 +21,7 @@ from urllib.parse import quote, urlsplit
 
 from msgspec.structs import replace
 
-from splitbrain.harness.base import registry
+from splitbrain.harness.base import passwords, registry
 from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.answers import MALFORMED
@@ -115,8 +115,7 @@ class HttpByUrl(UrlClients):
         server = self.members_of(self.servers)[node]
         headers = {"Host": format_address(server.host, server.ports["client"]).removesuffix(f":{self.port}")}
         if self.url.user:
-            login = base64.b64encode(f"{self.url.user}:{self.url.password}".encode())
-            headers["Authorization"] = f"Basic {login.decode()}"
+            headers["Authorization"] = f"Basic {_encode_login(self.url)}"
         return headers
 
 
@@ -152,7 +151,7 @@ class HttpClient:
             return self._complete(op, request, status, answer, node)
         except AnswerShapeError as error:
             flag = format_flag(request.option)
-            return op.info(f"{MALFORMED}{flag} got {answer!r:.{QUOTE_MAX}}, but {error}", node=node)
+            return op.info(f"{MALFORMED}{flag} got {self._quote(repr(answer), request)}, but {error}", node=node)
 
     async def close(self) -> None:
         """Close the connections, once the request that is under way has ended."""
@@ -171,13 +170,18 @@ class HttpClient:
         if address not in self._pools:
             certified_name = urlsplit(f"//{headers['Host']}").hostname if url.scheme == "https" else None
             self._pools[address] = open_pool(*address, self._timeout_s, certified_name)
-        send = partial(send_request, self._pools[address], request.method, path, body, headers)
+        send = partial(send_request, self._pools[address], request.method, path, body, headers, self._timeout_s)
         reply: tuple[int, Any] = await call(send, threads=self._thread)
         return reply
 
+    def _quote(self, answer: str, request: Request) -> str:
+        """Shorten an answer for an error. It may echo the request, and half a password would not be found later."""
+        sent = [*request.list_variable_values(), _encode_login(self._service.url)]
+        return passwords.hide(answer, also=[text for text in sent if text])[:QUOTE_MAX]
+
     def _complete(self, op: Op, request: Request, status: int, answer: Any, node: str) -> Op:
         api = self._api
-        error = f"http-{status}" if answer is None else f"http-{status}: {answer!s:.{QUOTE_MAX}}"
+        error = f"http-{status}" if answer is None else f"http-{status}: {self._quote(str(answer), request)}"
         if op.f == "read":
             if status in api.absent:
                 return op.ok(copy.copy(EMPTY[self._service.change]), node=node)
@@ -209,9 +213,13 @@ class HttpClient:
         return value if empty is None else _require(int, "a whole number", value)
 
 
+def _encode_login(url: ClientUrl) -> str:
+    return base64.b64encode(f"{url.user}:{url.password}".encode()).decode() if url.user else ""
+
+
 def _require(kind: type, words: str, value: Any) -> Any:
     if type(value) is not kind:
-        raise AnswerShapeError(f"{value!r:.{QUOTE_MAX}} is not {words}: say where that is, as in `-> data.value`")
+        raise AnswerShapeError(f"that is not {words}: say where that is, as in `-> data.value`")
     return value
 
 

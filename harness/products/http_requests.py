@@ -74,6 +74,11 @@ class Request:
     headers: Mapping[str, str]
     place: str
 
+    def list_variable_values(self) -> list[str]:
+        """Return what its `${VARIABLES}` stand for. No run may store these."""
+        text = " ".join([self.path, self.body, *self.headers.values()])
+        return [os.environ[match["variable"]] for match in PLACEHOLDER.finditer(text) if match["variable"]]
+
     def fill_in(self, values: Mapping[str, str]) -> tuple[str, bytes | None, dict[str, str]]:
         """Return the path, the body and the headers, with these texts for the placeholders, by name."""
         path = _fill_in(self.path, {name: quote(text, safe="") for name, text in values.items()})
@@ -239,6 +244,9 @@ def _check_placeholders(request: Request) -> None:
     for match in PLACEHOLDER.finditer(text):
         if match["variable"] and match["variable"] not in os.environ:
             raise PlanError(f"{flag}: the environment has no variable {match['variable']}.")
+    for match in PLACEHOLDER.finditer(" ".join([request.path, *request.headers.values()])):
+        if match["variable"] and not os.environ[match["variable"]].isprintable():
+            raise PlanError(f"{flag}: the variable {match['variable']} has a line break or another control character.")
 
 
 def _parse_statuses(option: str, settings: Mapping[str, Any]) -> frozenset[int]:

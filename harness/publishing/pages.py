@@ -24,6 +24,7 @@ from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.judging import suites
+from splitbrain.harness.runs.repeat_command import add_folder
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.states import find_level_states, find_undecided
 from splitbrain.harness.verdicts.verdict import Verdict
@@ -160,7 +161,7 @@ def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[
     shrink_command = plugin_files.add_to_command(f"splitbrain shrink {path}")
 
     if result.repeat:
-        yield "The same run", plugin_files.add_to_command(result.repeat)
+        yield "The same run", plugin_files.add_to_command(add_folder(result.repeat, folder))
     if _is_simulated(result):
         if can_shrink:
             yield "Reduce it to the operations and faults that matter, and get a test for your suite", shrink_command

@@ -28,7 +28,7 @@ from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.publishing.progress import PlainLines
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.repeat_command import repeat_command
+from splitbrain.harness.runs.repeat_command import add_folder, repeat_command
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.reports.terminal.live import LivePanel
 
@@ -71,7 +71,8 @@ class _Display(Observer):
         self._quiet = quiet
 
     def on_start(self, environment: Environment) -> None:
-        header = [f"repeat  {plugin_files.add_to_command(repeat_command(self._test.plan))}", f"run     {self._folder}"]
+        command = add_folder(repeat_command(self._test.plan), self._folder)
+        header = [f"repeat  {plugin_files.add_to_command(command)}", f"run     {self._folder}"]
         self.panel = LivePanel(self._plan, environment.now_ns, header=header, quiet=self._quiet)
         self._cleanup.enter_context(self.panel)
         dump_on_quit = dumping_open_operations(self.panel.under_way, self._plan.concurrency, self.panel.say)

@@ -175,8 +175,10 @@ def _find_secret_passwords(plan: Plan) -> list[str]:
     """
     public_values = [plan.system, *plan.masked().options.values()]
     public_text = " ".join(str(value) for value in public_values)
+    commands = [command for own in plan.list_own_faults().values() for command in own.list_commands().values()]
+    in_variables = [passwords.find_variable_passwords(str(text)) for text in [*plan.options.values(), *commands]]
     secrets = []
-    for option_passwords in [*plan.find_passwords().values(), plan.find_fault_passwords()]:
+    for option_passwords in [*plan.find_passwords().values(), plan.find_fault_passwords(), *in_variables]:
         for password in option_passwords:
             is_ordinary_word = len(password) >= passwords.SHORTEST and not passwords.is_distinctive(password)
             if not is_ordinary_word or password not in public_text:

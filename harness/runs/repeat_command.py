@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import shlex
-from typing import Any
+from pathlib import Path
+from typing import Any, Final
 
 import msgspec
 
@@ -15,14 +16,18 @@ from splitbrain.harness.plan.plan import FAULT_FIELDS
 from splitbrain.harness.products.client_urls import is_url
 from splitbrain.harness.runs.resolve import fill_in_options, select
 
+FROM_FILE: Final = "splitbrain run plan.json"
+
 
 def repeat_command(plan: Plan) -> str:
     """Return the command that runs a plan again. It names only what differs from the defaults.
 
-    A plan with own faults, or listed faults or operations, doesn't fit on a command line. It is run from its file.
+    A plan with own faults, listed faults or operations, or an option of several lines doesn't fit on a command line.
+    It is run from its file, in the run's folder: see `add_folder`.
     """
-    if plan.faults is not None or plan.operations is not None or plan.list_own_faults():
-        return "splitbrain run plan.json"
+    is_printable = all(str(value).isprintable() for value in plan.options.values())
+    if plan.faults is not None or plan.operations is not None or plan.list_own_faults() or not is_printable:
+        return FROM_FILE
     plan = plan.masked()
     defaults = _find_defaults(plan)
     words = ["splitbrain", "run"]
@@ -46,6 +51,11 @@ def repeat_command(plan: Plan) -> str:
         if value != default:
             words += [format_flag(name), format_value(value)]
     return shlex.join(words)
+
+
+def add_folder(command: str, folder: Path) -> str:
+    """Make a result of `repeat_command` work outside the run's folder. A verdict has no path, since runs are moved."""
+    return shlex.join(["splitbrain", "run", str(folder / "plan.json")]) if command == FROM_FILE else command
 
 
 def _is_practice_store(plan: Plan) -> bool:

@@ -53,6 +53,7 @@ from splitbrain.harness.plan.plan import Fields, build_plan
 from splitbrain.harness.products.choices import draw_choices
 from splitbrain.harness.products.client_programs import CHECK_CLIENT, CLIENT, with_client_programs
 from splitbrain.harness.products.client_urls import UrlClients, find_url_clients, is_url, with_url_clients
+from splitbrain.harness.products.fresh_keys import UNSUPPORTED
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.products.placeholders import refuse_in_client
 from splitbrain.harness.runs import promises
@@ -534,6 +535,11 @@ def _check_fit(test: Test) -> None:
     workload = test.workload
     if misfit := find_misfit(plan, test.system, workload):
         raise PlanError(misfit)
+    if test.environment.attaches and workload.operations & UNSUPPORTED and not test.system.keeps_runs_apart:
+        raise PlanError(
+            f"The {plan.workload} workload would mix with the data that your servers hold already. On {plan.on}, it"
+            " needs a URL such as --client 'etcd://{host}:{port}' or 'kafka://{host}:{port}', which keeps them apart."
+        )
     if plan.stop_on_violation and not can_stop_early(test):
         names = ", ".join(checker.info.name for checker in test.checkers)
         raise PlanError(f"The checkers of this run ({names}) judge only a finished run: leave out --stop-on-violation.")

@@ -64,7 +64,8 @@ def choose_kinds(test: Test, user_fields: Collection[str], *, uses_episodes: boo
         lasts = kind.damage == "permanent" or kind.changes_members
         # Only a condition spares a majority. And running servers that the user has lent us must stay as they are.
         is_too_harmful = lasts and (not uses_episodes or test.environment.attaches)
-        if not reason and not is_too_harmful and not kind.is_tailored:
+        may_change_users_data = bool(kind.system) and test.environment.attaches  # as a compaction does
+        if not reason and not is_too_harmful and not may_change_users_data and not kind.is_tailored:
             kinds.append(name)
     if test.plan.nodes == 1 or not uses_episodes:
         return drop_unasked_kills(test, kinds, user_fields)

@@ -84,7 +84,7 @@ def _choose_starter(file: Path | None, workload: str | None) -> plans.Starter | 
 
 def _write_new_files(files: Mapping[str, str]) -> None:
     for name in files:
-        if Path(name).exists():
+        if Path(name).exists() or Path(name).is_symlink():
             raise UsageError(f"{name} exists. Rename or remove it, and try again.")
     for name, text in files.items():
         try:

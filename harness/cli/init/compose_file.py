@@ -1,4 +1,4 @@
-"""Reads the services of a Compose file, without Docker. It follows neither `include` nor `extends`."""
+"""Reads the services of a Compose file, without Docker. It follows `include`, but not `extends`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import yaml
 
 from splitbrain.harness.base.errors import UsageError
 
-VARIABLE: Final = re.compile(r"\$\$|\$\{(\w+)(?::?-([^}]*)|:?\?[^}]*)?\}|\$(\w+)")
+VARIABLE: Final = re.compile(r"\$\$|\$\{(\w+)(?::?-((?:[^{}]|\{[^{}]*\})*)|:?\?[^}]*)?\}|\$(\w+)")
 ONE_OFF: Final = re.compile(r"(?:^|[-_])(?:init|setup|seed|migrat\w+|bootstrap|backup|creator)(?:$|[-_])")
 """Names of services that do one job beside a database, often with its image."""
 
@@ -42,10 +42,29 @@ class ComposeService:
 
 
 class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no type hints
-    """Reads `22:22` as Compose does. In YAML 1.1, it is a number in base 60."""
+    """Keeps values as they are written, and knows Compose's tags. In YAML 1.1, `22:22` is a number in base 60."""
+
+    def construct_override(self, node: Any) -> Any:
+        if isinstance(node, yaml.MappingNode):
+            return self.construct_mapping(node, deep=True)
+        return self.construct_sequence(node, deep=True) if isinstance(node, yaml.SequenceNode) else node.value
 
 
-_Loader.add_constructor("tag:yaml.org,2002:int", yaml.SafeLoader.construct_yaml_str)
+for _kind in ("int", "float", "bool", "timestamp", "value"):
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_kind}", yaml.SafeLoader.construct_yaml_str)
+_Loader.add_constructor("!override", _Loader.construct_override)
+_Loader.add_constructor("!reset", lambda _loader, _node: None)
+
+
+def _read_definitions(file: Path) -> dict[str, Any]:
+    """Return the definition of each service, also of those in included files."""
+    content = yaml.load(file.read_bytes(), _Loader)  # noqa: S506 (a SafeLoader)
+    definitions: dict[str, Any] = {}
+    for entry in content.get("include") or ():
+        paths = entry if isinstance(entry, str) else entry["path"]
+        first = paths if isinstance(paths, str) else paths[0]  # the others override parts of it
+        definitions |= _read_definitions(file.parent / first)
+    return {**definitions, **(content.get("services", {}) if definitions else content["services"])}
 
 
 def read_services(file: Path) -> list[ComposeService]:
@@ -56,7 +75,7 @@ def read_services(file: Path) -> list[ComposeService]:
     """
     variables = read_variables(file.parent)
     try:
-        definitions = yaml.load(file.read_bytes(), _Loader)["services"]  # noqa: S506 (a SafeLoader)
+        definitions = _read_definitions(file)
         awaited = {name for definition in definitions.values() for name in _list_awaited(definition)}
         services = [
             _parse_service(name, definition, variables)
@@ -64,10 +83,10 @@ def read_services(file: Path) -> list[ComposeService]:
             if not (definition.get("profiles") or name in awaited or ONE_OFF.search(name))
         ]
     except OSError as error:
-        raise UsageError(f"{file} cannot be read: {error.strerror}.") from error
+        raise UsageError(f"{error.filename or file} cannot be read: {error.strerror}.") from error
     except yaml.YAMLError as error:
         raise UsageError(f"{file} is not valid YAML: {' '.join(str(error).split())}.") from error
-    except (AttributeError, KeyError, TypeError) as error:
+    except (AttributeError, LookupError, RecursionError, TypeError, ValueError) as error:
         raise UsageError(f"{file} has no `services` in Compose's form. Try `docker compose config`.") from error
     if not services:
         raise UsageError(f"{file} has no service that keeps running.")
@@ -94,7 +113,7 @@ def interpolate(text: str, variables: Mapping[str, str]) -> str:
     def find_value(match: re.Match[str]) -> str:
         if match[0] == "$$":
             return "$"
-        return variables.get(match[1] or match[3]) or match[2] or ""
+        return variables.get(match[1] or match[3]) or interpolate(match[2] or "", variables)
 
     return VARIABLE.sub(find_value, text)
 
@@ -108,8 +127,10 @@ def name_variables(text: str, variables: Mapping[str, str]) -> str:
 
     def find_name(match: re.Match[str]) -> str:
         name = match[1] or match[3]
-        if name is None or (match[2] is not None and not variables.get(name)):
-            return interpolate(match[0], variables)
+        if name is None:
+            return "$"
+        if match[2] is not None and not variables.get(name):
+            return name_variables(match[2], variables)
         return f"${name}"
 
     return VARIABLE.sub(find_name, text)
@@ -124,7 +145,7 @@ def _list_awaited(definition: Mapping[str, Any]) -> list[str]:
 
 
 def _parse_service(name: str, definition: Mapping[str, Any], variables: Mapping[str, str]) -> ComposeService:
-    image = interpolate(definition.get("image", ""), variables)
+    image = interpolate(definition.get("image") or "", variables)
     environment = definition.get("environment") or {}
     if isinstance(environment, list):  # NAME=VALUE
         environment = dict(entry.partition("=")[::2] for entry in environment)

@@ -16,16 +16,16 @@ Settings = Mapping[str, str]
 
 @dataclass(frozen=True)
 class Login:
-    """The parts of a URL around its address; each may be empty."""
+    """The parts of a URL around its address; each may be empty.
+
+    Attributes:
+        has_variable: Whether the password is the name of an environment variable, such as $SECRET.
+    """
 
     user: str = ""
     password: str = ""
     database: str = ""
-
-    @property
-    def has_variable(self) -> bool:
-        """Whether the password is the name of an environment variable, such as $SECRET."""
-        return re.fullmatch(r"\$[A-Z_][A-Z\d_]*", self.password) is not None
+    has_variable: bool = False
 
 
 @dataclass(frozen=True)
@@ -81,7 +81,8 @@ def _find_mongodb_login(settings: Settings, _command: str) -> Login:
 
 def _find_redis_login(settings: Settings, command: str) -> Login:
     if flag := re.search(r"--requirepass[= ]+[\"']?([^\s\"']+)", command):
-        return Login(password=flag[1])
+        is_variable = flag[1].startswith("$")  # the container's shell may fill it in
+        return Login(password=settings.get(flag[1].strip("${}"), flag[1]) if is_variable else flag[1])
     return Login(password=_find_first(settings, "REDIS_PASSWORD", "VALKEY_PASSWORD"))
 
 

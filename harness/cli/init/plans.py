@@ -23,6 +23,8 @@ from splitbrain.harness.cli.init.databases import DATABASES, Database, Login, fi
 from splitbrain.harness.plan.plan import find_compose_file
 
 PLAN_FILE: Final = "plan.toml"
+WHOLE_PASSWORD: Final = "$SPLITBRAIN_DB_PASSWORD"  # noqa: S105 - the name of a variable
+"""Stands for a password that the Compose file puts together from variables and text."""
 INTERPRETERS: Final = {".py": "python3", ".mjs": "node"}
 """How a client program is started, by the suffix of its file. One in Go is compiled first."""
 RUN: Final = f"splitbrain run {PLAN_FILE}"
@@ -179,7 +181,7 @@ def _aim_at_database(stores: Sequence[ComposeService], file: Path) -> _Target:
     if database.scheme not in registry.names("clients"):
         return _Target(_join_names(nodes), options, starter=Starter(workload=database.workload))
     login = _find_login(database, nodes, file)
-    advice = f"Export {login.password[1:]}, which has the password.\n" if login.has_variable else ""
+    advice = f"Export {login.password[1:]}, which must have the password.\n" if login.has_variable else ""
     return _Target(_join_names(nodes), options, [f"client = {_quote(database.format_url(login))}"], advice)
 
 
@@ -236,7 +238,10 @@ def _find_login(database: Database, nodes: Sequence[ComposeService], file: Path)
     for node in nodes:
         login = read_login(node, partial(interpolate, variables=variables))
         symbolic = read_login(node, partial(name_variables, variables=variables))
-        logins.append(replace(login, password=symbolic.password) if symbolic.has_variable else login)
+        if symbolic.password != login.password:
+            is_one_variable = re.fullmatch(r"\$\w+", symbolic.password) is not None
+            login = replace(login, password=symbolic.password if is_one_variable else WHOLE_PASSWORD, has_variable=True)
+        logins.append(login)
     return next((login for login in logins if login.password), logins[0])
 
 

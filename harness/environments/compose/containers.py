@@ -174,7 +174,8 @@ class UserContainer:
         self._pid = int(api.inspect_container(self._helper)["State"]["Pid"])
         result = self.execute(["sh", "-c", WAIT_UNTIL_READY], b"", HELPER_START_S)
         if result.status != 0:
-            raise InfrastructureError(f"{self.node}: its helper did not start: {result.errors}")
+            reason = result.errors.strip() or "is another run testing the same containers?"
+            raise InfrastructureError(f"{self.node}: its helper did not start: {reason}")
 
     def execute(self, arguments: Sequence[str], stdin: bytes, timeout_s: float) -> CompletedCommand:
         """Run a command in the helper: with nsenter if possible, which is much faster than `docker exec`."""

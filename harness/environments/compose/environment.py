@@ -71,7 +71,15 @@ class ComposeEnvironment(Environment):
         """Refuse services that do not run, that belong to several projects, or that another run is testing."""
         with connect() as client:
             entries = find_containers(client, options)
+            paused = find_containers(client, options, status="paused")
             helpers = client.api.containers(filters={"label": RUN_LABEL})
+        networks = {f"container:{entry['Id']}" for entry in [*entries, *paused]}
+        for helper in helpers:
+            if helper["HostConfig"]["NetworkMode"] in networks:
+                return f"the run {helper['Labels'][RUN_LABEL]} is testing these containers; wait until it ends"
+        if paused:
+            command = shlex.join(["docker", "unpause", *(entry["Names"][0].lstrip("/") for entry in paused)])
+            return f"some containers are paused, perhaps by a run that was killed; resume them with `{command}`"
         running = {get_service_name(entry) for entry in entries}
         selection = ServiceSelection.parse(options)
         missing = [name for name in selection.named if name not in running]
@@ -84,10 +92,6 @@ class ComposeEnvironment(Environment):
         projects = sorted({entry["Labels"][f"{LABEL}.project"] for entry in entries})
         if len(projects) > 1:
             return f"the projects {' and '.join(projects)} run from this file; choose one with COMPOSE_PROJECT_NAME"
-        networks = {f"container:{entry['Id']}" for entry in entries}
-        for helper in helpers:
-            if helper["HostConfig"]["NetworkMode"] in networks:
-                return f"the run {helper['Labels'][RUN_LABEL]} is testing these containers; wait until it ends"
         return selection.why_roles_are_needed(entries) or None
 
     def count(self, options: Mapping[str, Any]) -> int:
@@ -147,8 +151,8 @@ class ComposeEnvironment(Environment):
                     raise InfrastructureError(container.failure)
 
 
-def find_containers(client: DockerClient, options: Mapping[str, Any]) -> list[Entry]:
-    """The running containers of the chosen services, in the order of the nodes.
+def find_containers(client: DockerClient, options: Mapping[str, Any], status: str = "running") -> list[Entry]:
+    """The containers of the chosen services that have this status, in the order of the nodes.
 
     Raises:
         UsageError: The file does not exist.
@@ -162,7 +166,7 @@ def find_containers(client: DockerClient, options: Mapping[str, Any]) -> list[En
 
     project = os.environ.get("COMPOSE_PROJECT_NAME")
     project_label = f"{LABEL}.project={project}" if project else f"{LABEL}.project"
-    running = client.api.containers(filters={"label": [f"{LABEL}.oneoff=False", project_label], "status": "running"})
+    running = client.api.containers(filters={"label": [f"{LABEL}.oneoff=False", project_label], "status": status})
     return ServiceSelection.parse(options).select([entry for entry in running if is_of_file(entry["Labels"])])
 
 

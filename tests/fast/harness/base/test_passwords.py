@@ -112,3 +112,35 @@ def test_a_stored_plan_says_how_to_supply_its_password() -> None:
     assert b"hunter2" not in plan.to_json()
     with pytest.raises(PlanError, match=r"Give --client again.*\$DB_PASSWORD"):
         resolve(plan.masked())
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Accept: a\nX-Api-Key: <>\nIdempotency-Key: {id}",
+        "X-Auth-Token: <>",
+        "GET /{key}\nOcp-Apim-Subscription-Key: <>",
+        "Cookie: session=<>\nAccept: a",
+        "Authorization: Token <>",
+        "Authorization: <>\nAccept: a",
+        "GET /{key}?key=<> -> value",
+    ],
+)
+def test_a_request_loses_its_password_but_not_its_variable(text: str) -> None:
+    assert mask(text.replace("<>", "S3cret-123")) == text.replace("<>", "***")
+    assert mask(text.replace("<>", "${A}")) == text.replace("<>", "${A}")
+
+
+@pytest.mark.parametrize("password", ["two words", "it's", 'a"b'])
+def test_a_url_loses_a_password_that_a_shell_would_split(password: str) -> None:
+    assert mask(f"db://app:{password}@host:1/shop") == "db://app:***@host:1/shop"
+
+
+def test_a_log_loses_the_passwords_in_variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in {"A": "hunter2", "MY_TOKEN": "hunter3", "MODE": "fast1"}.items():
+        monkeypatch.setenv(name, value)
+    options = {"server": "db $MY_TOKEN $MODE", "client": "ask db://app:${A}@h"}
+    (tmp_path / "server.log").write_text("hunter2 hunter3 fast1")
+    with _hiding_passwords(resolve({"nemesis": (), "options": options}), Run(tmp_path)):
+        pass
+    assert (tmp_path / "server.log").read_text() == "*** *** fast1"

@@ -132,7 +132,7 @@ def test_a_client_program_is_added_to_a_plan_that_exists(capsys: Output) -> None
         ("plan.toml", "nodes = 1", [], "plan.toml exists"),
         ("client.py", "mine", ["--workload", "set"], "client.py exists"),
         ("compose.yaml", "services: [", [], "is not valid YAML"),
-        ("compose.yaml", "include: [other.yaml]", [], "has no `services`"),
+        ("compose.yaml", "include: [other.yaml]", [], "other.yaml cannot be read"),
         ("notes", "", ["absent.yml"], "absent.yml cannot be read"),
         ("notes", "", ["--client", "client.rb"], "must end in"),
         ("notes", "", ["--workload", "regster"], "register"),
@@ -168,3 +168,32 @@ def test_a_plan_takes_the_file_that_compose_prefers_unless_it_names_one(line: st
     Path("docker-compose.yml").touch()
     PLAN.write_text(f'on = "compose"\n[options]\n{line}')
     assert read_fields(PLAN)["options"]["compose_file"] == found
+
+
+@pytest.mark.parametrize(
+    ("written", "planned"),
+    [("${low}", "$low"), ("x-${low}", "$SPLITBRAIN_DB_PASSWORD"), ("${ABSENT:-${low}}", "$low"), ("$$A", "%24A")],
+)
+def test_no_part_of_a_variable_gets_into_the_plan(written: str, planned: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("low", "hunter2")
+    monkeypatch.setenv("SPLITBRAIN_DB_PASSWORD", "x-hunter2")
+    options = init(f"  db: {{image: postgres, environment: {{POSTGRES_PASSWORD: '{written}'}}}}")
+    assert options["client"] == f"postgresql://postgres:{planned}@{{host}}:{{port}}/postgres"
+
+
+@pytest.mark.parametrize(
+    "field", ["environment: {D: 0000-00-00}", "command: [a, =, b]", "ports: !reset []", "ports: !override ['1:2']"]
+)
+def test_what_compose_reads_is_read(field: str) -> None:
+    assert init(f"  db:\n    image: redis\n    {field}")["service"] == "db:6379"
+
+
+def test_an_included_file_is_read() -> None:
+    Path("more.yaml").write_text("services: {a: {image: redis}}")
+    assert init("  b: {image: redis}\ninclude: [more.yaml]")["service"] == "a:6379,b:6379"
+
+
+def test_nothing_is_written_through_a_link() -> None:
+    PLAN.symlink_to("elsewhere")
+    assert main(["init"]) != 0
+    assert not Path("elsewhere").exists()

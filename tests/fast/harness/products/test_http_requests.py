@@ -82,3 +82,10 @@ def test_the_workload_follows_from_the_requests(options: dict[str, str], workloa
 def test_a_mistake_is_refused(options: dict[str, str], workload: str, message: str) -> None:
     with pytest.raises(PlanError, match=message):
         resolve(plan_with(options, workload=workload))
+
+
+def test_a_variable_with_a_line_break_is_refused_and_not_shown(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("A", "hunter2\r")
+    with pytest.raises(PlanError, match="variable A has a line break") as refusal:
+        parse_api({**READ, **WRITE, "http_headers": "X-Login: ${A}"})
+    assert "hunter2" not in str(refusal.value)

@@ -1,14 +1,16 @@
 """From the command line to a plan and back."""
 
 import shlex
+from pathlib import Path
 
 import pytest
 
 from splitbrain.harness.base.errors import PlanError, SplitbrainError, UsageError
+from splitbrain.harness.campaigns.hunt.faults import choose_kinds
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Thresholds
-from splitbrain.harness.runs.repeat_command import repeat_command
+from splitbrain.harness.runs.repeat_command import add_folder, repeat_command
 from splitbrain.harness.runs.resolve import require_available, resolve
 
 
@@ -269,3 +271,18 @@ def test_a_stored_plan_with_settings_that_docker_no_longer_has_gets_the_defaults
     options = parse_plan(str(file)).options
     assert options["control"] == "ssh"
     assert "links" not in options
+
+
+def test_a_plan_with_an_option_of_several_lines_is_repeated_from_its_folder():
+    plan = parse_plan("--server", "prepare\nserve", "--client", "ask", "--nemesis", "none")
+    assert add_folder(repeat_command(plan), Path("my runs/1")) == "splitbrain run 'my runs/1/plan.json'"
+
+
+def test_the_data_of_running_servers_is_neither_watched_nor_compacted():
+    running = ("--on", "running", "--addresses", "a:1,b:1,c:1")
+    with pytest.raises(PlanError, match="would mix with the data"):
+        parse_test("etcd", *running, "--workload", "watch")
+    assert parse_plan("--client", "etcd://{host}:{port}", *running, "--workload", "watch").workload == "watch"
+    kinds = choose_kinds(parse_test("etcd", *running), (), uses_episodes=True)
+    assert "lost-answer" in kinds
+    assert not [kind for kind in kinds if kind.startswith("etcd")]

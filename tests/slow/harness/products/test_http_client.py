@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import threading
+import time
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -17,6 +18,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.products import http_client
+from splitbrain.harness.products.http import open_pool, send_request
 from splitbrain.harness.runs.resolve import resolve
 
 REGISTER = {
@@ -42,6 +44,8 @@ class Store(ThreadingHTTPServer):
     def answer(self, method: str, key: str, body: Any) -> tuple[int, Any]:
         if key.startswith("status-"):
             return int(key.removeprefix("status-")), {}
+        if key == "echo":
+            return 500, f"{'.' * 110}{self.ids[-1]}"
         if method == "PUT":
             self.values[key] = body
         elif method == "POST":
@@ -69,6 +73,9 @@ class Handler(BaseHTTPRequestHandler):
             self.send_response(status)
             self.end_headers()
             self.wfile.write(json.dumps(answer).encode())
+            while self.path == "/endless":
+                self.wfile.write(b" ")
+                time.sleep(0.01)
         except ConnectionError:
             pass
 
@@ -169,3 +176,14 @@ def test_a_run_judges_the_service(
     url = f"http://127.0.0.1:{store.server_port}"
     limits = ["--time-limit", "3", "--quiet-period", "0", "--op-timeout", "20", "--rate", "100", "--nemesis", "none"]
     assert main(["run", "--client", url, *flags, *limits, "--store", str(tmp_path)]) == code
+
+
+def test_an_echoed_variable_is_hidden_before_the_answer_is_cut(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("A", "hunter2-and-much-more")
+    [read] = send(store, REGISTER | {"http_headers": "Idempotency-Key: ${A}"}, Op(f="read", key="echo"))
+    assert read.error == f"http-500: {'.' * 110}***"
+
+
+def test_an_answer_that_never_ends_frees_its_thread(store: Store) -> None:
+    with open_pool("127.0.0.1", store.server_port, 30) as pool, pytest.raises(TimeoutError, match="did not end"):
+        send_request(pool, "GET", "/endless", None, {}, timeout_s=0.1)

@@ -99,6 +99,12 @@ def test_a_guard_restores_them_when_the_harness_is_killed(project: Any) -> None:
     assert eventually(lambda: states(client, containers) == ["running", "running"]), states(client, containers)
 
 
+def test_a_paused_container_is_named_with_its_remedy(project: Any) -> None:
+    client, options, containers = project
+    client.api.pause(containers[SERVICES[0]])
+    assert "resume them with `docker unpause " in str(ComposeEnvironment(None).refused(options))
+
+
 def test_all_containers_restart_at_once(project: Any, tmp_path: Path) -> None:
     client, options, containers = project
     environment = ComposeEnvironment(None)
