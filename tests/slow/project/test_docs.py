@@ -79,8 +79,9 @@ def options(tickets: Path) -> set[str]:
 # Options that a page invents as an example, or quotes from another tool.
 MADE_UP = {
     Path("docs/how-to/writing-a-workload.md"): {"--counters"},
-    Path("docs/how-to/test-your-system.md"): {"--password"},  # an option of the reader's own client
-    Path("docs/reference/own-server.md"): {"--password"},
+    # The options of the reader's own client and server.
+    Path("docs/how-to/test-your-system.md"): {"--password", "--id", "--join", "--raft"},
+    Path("docs/reference/own-server.md"): {"--password", "--cluster", "--join", "--peer", "--seeds", "--voters"},
     Path("docs/reference/other-formats.md"): {"--consistency-models", "--expected-consistency-model"},  # Jepsen's
 }
 
