@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from msgspec import ValidationError, convert
+
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history.circumstances import ELECTING, FOLLOWER, LEADER
+from splitbrain.harness.plan.plan import Service
 from splitbrain.harness.verdicts.fault_facts import FaultFacts, find_facts, name_fault
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, sanitize
@@ -34,7 +37,13 @@ def list_untested(result: Result) -> list[str]:
     absent = _list_absent_faults(result)
     if absent and result.plan:  # a history from elsewhere has other names for its faults
         sentences.append(f"There was no {join_words(absent, 'or')}.")
-    return sentences + _describe_spared(result)
+    return sentences + _describe_spared_services(result) + _describe_spared(result)
+
+
+def list_advice(result: Result) -> list[str]:
+    """Return what to change so that an untested run proves something. One that was interrupted needs no change."""
+    advice = list(dict.fromkeys(gap.advice for gap in result.gaps if not gap.is_tolerated))
+    return ["Let the run finish."] if advice and result.interrupted else advice
 
 
 def list_blind_spots(result: Result) -> list[str]:
@@ -54,6 +63,20 @@ def _list_absent_faults(result: Result) -> list[str]:
         if not any(FAMILIES[name](facts) for name in families):
             others.append(sanitize(name_fault(kind), LABEL_LIMIT))
     return families + others
+
+
+def _describe_spared_services(result: Result) -> list[str]:
+    """Name the services that no fault hit; nothing if the plan gives no roles, or a fault does not say whom it hit."""
+    try:
+        services = convert(result.plan.get("services"), list[Service])
+    except ValidationError:
+        return []
+    if not all(fault.nodes for fault in result.faults):
+        return []
+    hit_nodes = {node for fault in result.faults for node in fault.nodes}
+    hit = {service.name for number, service in enumerate(services, 1) if f"n{number}" in hit_nodes}
+    spared = dict.fromkeys(sanitize(service.name, LABEL_LIMIT) for service in services if service.name not in hit)
+    return [f"No fault hit {join_words(list(spared), 'or')}."] if spared else []
 
 
 def _describe_spared(result: Result) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from splitbrain.harness.interfaces.environment_kind import Environment
+from splitbrain.harness.interfaces.environment_kind import Environment, environment_traits
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS, POWER_OFF, Tunable
 from splitbrain.harness.verdicts.fault_facts import find_facts
 
@@ -32,12 +32,17 @@ def describe_blind_spots(environment: Environment, options: Mapping[str, Any], k
     lacking = environment.lacking(options) if isinstance(environment, Tunable) else {}
     sentences = []
     replaced = {NEED_OF_EFFECT.get(find_facts(kind).effect) for kind in kinds}
+    out_of_reach = []
     for need in BUGS:
         if need in replaced:
             continue
-        if need in lacking or need not in offered:
+        if need not in lacking and need not in offered and environment_traits(environment.name).attaches:
+            out_of_reach.append(BUGS[need][0].lower() + BUGS[need][1:].removesuffix(","))
+        elif need in lacking or need not in offered:
             reason = lacking.get(need, f"{environment.name} has no such fault; use --on local as root, or --on docker")
             sentences.append(describe_blind_spot(need, reason))
+    if out_of_reach:
+        sentences.append(f"Only servers that splitbrain starts (--server) can show {'; '.join(out_of_reach)}.")
     return sentences
 
 

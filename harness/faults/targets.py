@@ -12,13 +12,17 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import product
 from types import MappingProxyType
 from typing import Final
+
+from msgspec.structs import replace
 
 from splitbrain.harness.base.errors import PlanError, suggest_name
 from splitbrain.harness.history.circumstances import LEASE_HOLDER, OLD_LEADER
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.interfaces.protocols import Cut
+from splitbrain.harness.plan.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, split_target
 from splitbrain.harness.randomness.streams import Random
 
@@ -62,6 +66,45 @@ def validate(target: str, nodes: Sequence[str]) -> None:
             raise PlanError(
                 f"Target {target!r}: there is no node or group {name!r}.{suggest_name(name, [*NAMED, *nodes])}"
             )
+
+
+def expand_service(name: str, plan: Plan) -> list[str]:
+    """Return the nodes of the service with this name. Any other name stays, as does that of a group or a node."""
+    if name in NAMED or _names_one_node(name, plan.node_names()):
+        return [name]
+    return [node for node, service in plan.find_services().items() if service.name == name] or [name]
+
+
+def aim_at_nodes(fault: PlannedFault, plan: Plan) -> PlannedFault:
+    """Return the fault with nodes in place of the services that its target and its cuts name."""
+    fault = replace(fault, target=_expand_target(fault.target, plan))
+    if not fault.cuts:
+        return fault
+    cuts: list[Cut] = []
+    for source, destination in fault.cuts:
+        cuts += product(expand_service(source, plan), expand_service(destination, plan))
+    return replace(fault, cuts=tuple(cuts))
+
+
+def with_nodes_for_services(plan: Plan) -> Plan:
+    """Return the plan with nodes in place of the services that its targets and its cuts name."""
+    if not plan.services:
+        return plan
+    plan = replace(plan, target=_expand_target(plan.target, plan))
+    if plan.faults:
+        plan = replace(plan, faults=tuple(aim_at_nodes(fault, plan) for fault in plan.faults))
+    if own_faults := plan.list_own_faults():
+        aimed = {name: replace(own, target=_expand_target(own.target, plan)) for name, own in own_faults.items()}
+        plan = replace(plan, own_faults=aimed)
+    return plan
+
+
+def _expand_target(target: str, plan: Plan) -> str:
+    names, program = split_target(target)
+    nodes = ",".join(node for name in names.split(",") for node in expand_service(name, plan))
+    if nodes == names:
+        return target
+    return f"{nodes}:{program}" if program else nodes
 
 
 def needs_leader(fault: PlannedFault) -> bool:

@@ -28,7 +28,7 @@ KNOWN_BY: Final = {
     "log": "The servers' logs said who leads.",
     "traffic": "The leader was inferred from the traffic between the nodes.",
     "answers": "The leader was inferred from which node acknowledges writes.",
-    "turns": "No leader could be seen, so faults targeted each node in turn.",
+    "turns": "No leader could be seen, so the nodes that faults may hit took turns.",
 }
 INFERRED: Final = ("traffic", "answers")
 """The keys of `KNOWN_BY` that are guesses."""

@@ -23,6 +23,7 @@ Fields = Mapping[str, Any]
 """The fields of a plan that a user has set, by name."""
 FAULT_FIELDS: Final = ("nemesis", "target", "partition", "interval_s", "duration_s", "combine", "faults")
 """The fields with which a user chooses faults, instead of the default episodes."""
+MOVE_FIELD: Final = "It is a field of the plan: move its line above [options]."
 COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """The names that Compose looks for, in its order. The first is our default."""
 UPGRADE_OPTIONS: Final = ("upgrade_to", "upgrade_server", "upgrade_image")
@@ -284,6 +285,7 @@ def read_fields(path: Path) -> dict[str, Any]:
     try:
         decode = msgspec.toml.decode if path.suffix == ".toml" else msgspec.json.decode
         fields = decode(raw, type=dict[str, Any])
+        _refuse_lists_in_options(fields, path)
         msgspec.convert(fields, Plan)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         raise PlanError(f"{path}: {_describe_error(str(error))}") from error
@@ -293,6 +295,18 @@ def read_fields(path: Path) -> dict[str, Any]:
         # If there is no such file beside the plan, its name counts from the current folder.
         options["compose_file"] = str(find_compose_file(path.parent / name) or name)
     return fields
+
+
+def _refuse_lists_in_options(fields: Fields, path: Path) -> None:
+    """Name an option that is no single value. Usually it is a field that was added at the end of the file."""
+    options = fields.get("options")
+    if not isinstance(options, dict):
+        return
+    for name, value in options.items():
+        if isinstance(value, list) and name in Plan.__struct_fields__:
+            raise PlanError(f"{path}: {name!r} is no option. {MOVE_FIELD}")
+        if isinstance(value, list):
+            raise PlanError(f"{path}: the option {name!r} cannot be a list. Write one string, with commas.")
 
 
 def find_compose_file(named: Path = Path(COMPOSE_FILES[0])) -> Path | None:

@@ -337,15 +337,19 @@ class Trial:
             raise SetupError(f"{error.removeprefix(MALFORMED)}.")
         is_refusal = any(error.startswith(f"http-{status}") for status in self._service.api.refused)
         is_final = error.startswith(("http-2", "http-3", "http-4", "mismatch")) and not error.startswith("http-429")
-        answer = f"{self._name(f)} got `{error}` from {self._node}"
+        request = self._find_request(f)
+        sent = f"`{request.method} {request.path}` ({request.option} in a plan)"
+        answer = f"{self._name(f)} got `{error}` from {self._node}, for {sent}"
         if is_final and not is_refusal:
             raise SetupError(f"{answer}. {advice} If it means that nothing was done, list it in --http-refused.")
         raise _NotServedError(answer)
 
     def _name(self, f: str) -> str:
+        return format_flag(self._find_request(f).option)
+
+    def _find_request(self, f: str) -> Request:
         api = self._service.api
-        request = api.reads[self._service.change] if f == "read" else api.changes[f]
-        return format_flag(request.option)
+        return api.reads[self._service.change] if f == "read" else api.changes[f]
 
 
 class _NotServedError(Exception):

@@ -101,6 +101,8 @@ def _choose_episodes(kinds: Collection[str], *, nodes: int, keeps_data: bool, ha
     preferred = list(FIRST_EPISODES)
     if not keeps_data:
         preferred.insert(0, "cut-then-kill")  # the only kill that such a system must survive
+    if has_roles:
+        preferred.insert(1, "kill-all")  # an episode for services takes long, and a short run should kill, too
     first = [name for name in preferred if name in feasible]
     others = [name for name in feasible if name not in preferred]
     return (*first, *others)

@@ -26,6 +26,7 @@ from splitbrain.harness.faults.catalogue import (
     validate_names,
 )
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs, check_targets
+from splitbrain.harness.faults.targets import with_nodes_for_services
 from splitbrain.harness.interfaces import lifecycle
 from splitbrain.harness.interfaces.environment_kind import (
     Environment,
@@ -49,7 +50,7 @@ from splitbrain.harness.interfaces.upgrades import UPGRADE_TO
 from splitbrain.harness.judging import suites
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS, format_flag
-from splitbrain.harness.plan.plan import Fields, build_plan
+from splitbrain.harness.plan.plan import MOVE_FIELD, Fields, build_plan
 from splitbrain.harness.products.choices import draw_choices
 from splitbrain.harness.products.client_programs import CHECK_CLIENT, CLIENT, with_client_programs
 from splitbrain.harness.products.client_urls import UrlClients, find_url_clients, is_url, with_url_clients
@@ -169,8 +170,8 @@ def resolve(
         InfrastructureError: The environment's options don't work on this machine.
     """
     selection = select(plan, system=system, workload=workload)
-    declare_own_faults(selection.plan)
     complete_plan = _complete_plan(selection, nodes_are_set=isinstance(plan, Plan) or "nodes" in plan)
+    declare_own_faults(complete_plan)
     if isinstance(plan, Plan):
         # Campaigns pass whole plans. Their episodes are defaults or were drawn by a hunt, so no user asked for them.
         may_skip_clocks = bool(plan.episodes)
@@ -353,7 +354,7 @@ def _complete_plan(selection: Selection, *, nodes_are_set: bool) -> Plan:
             del options[option.name]
     plan = msgspec.structs.replace(selection.plan, options=options)
     plan = _with_node_count(plan, selection.environment, nodes_are_set=nodes_are_set)
-    plan = draw_choices(plan)
+    plan = draw_choices(with_nodes_for_services(plan))
     _check_numbers(plan)
     _check_passwords(plan)
     promises.check_names(plan)
@@ -391,7 +392,8 @@ def fill_in_options(selection: Selection) -> dict[str, Setting]:
         if name in known:
             settings[name] = _check_option(known[name], value)
         elif not find_environments_with(name):  # one plan file may have options for several environments
-            raise PlanError(f"The plan's option {name!r} is unknown.{suggest_name(name, known)}")
+            advice = f" {MOVE_FIELD}" if name in Plan.__struct_fields__ else suggest_name(name, known)
+            raise PlanError(f"The plan's option {name!r} is unknown.{advice}")
     return settings
 
 

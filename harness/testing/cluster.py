@@ -31,7 +31,7 @@ from splitbrain.harness.base.errors import InfrastructureError, PlanError, Usage
 from splitbrain.harness.faults.catalogue import available_faults
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs
-from splitbrain.harness.faults.targets import validate
+from splitbrain.harness.faults.targets import aim_at_nodes, expand_service, validate
 from splitbrain.harness.generator import phases
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.answers import AnswerCheck
@@ -83,7 +83,7 @@ class DrivenCluster:
     """The value of the fixture `cluster`.
 
     Attributes:
-        nodes: "n1", "n2", and so on.
+        nodes: "n1", "n2", and so on. Where services have roles, the methods also take their names.
     """
 
     def __init__(self, run: DrivenRun) -> None:
@@ -92,8 +92,7 @@ class DrivenCluster:
 
     def address(self, node: str) -> tuple[str, int]:
         """Return the host and the port at which a node serves clients. Ask again after a restart."""
-        self._require_node(node)
-        return self._run.controls.cluster.for_clients().address(node)
+        return self._run.controls.cluster.for_clients().address(self._find_node(node))
 
     def leader(self) -> str | None:
         """Return the node that leads now; None if there is none, or the system does not say."""
@@ -147,7 +146,7 @@ class DrivenCluster:
         """
         __tracebackhide__ = True
         if node is not None:
-            self._require_node(node)
+            node = self._find_node(node)
         invocation = self._run.begin_call(Op(f=f, key=key, value=value, node=node))
         call = RecordedCall()
         try:
@@ -168,9 +167,16 @@ class DrivenCluster:
         """Wait until the cluster has recovered and was quiet. The calls after this are the run's final reads."""
         self._run.recover()
 
-    def _require_node(self, node: str) -> None:
+    def _find_node(self, name: str) -> str:
+        """Return the node that has this name, or the only one of the service that has it."""
+        plan = self._run.test.plan
+        node, *others = expand_service(name, plan)
+        if others:
+            raise UsageError(f"The service {name} has several nodes; name one of {', '.join([node, *others])}.")
         if node not in self.nodes:
-            raise UsageError(f"There is no node {node!r}; the cluster has {', '.join(self.nodes)}.")
+            known = [f"{each} ({service.name})" for each, service in plan.find_services().items()] or self.nodes
+            raise UsageError(f"There is no node {name!r}; the cluster has {', '.join(known)}.")
+        return node
 
 
 class DrivenRun:
@@ -260,6 +266,7 @@ class DrivenRun:
             raise PlanError(
                 f"This cluster is not prepared for the fault {fault.kind}: add nemesis=[{fault.kind!r}] to its plan."
             )
+        fault = aim_at_nodes(fault, plan)
         validate(fault.target, plan.node_names())
         check_programs(replace(plan, faults=(fault,)), self.test.system)
         check_lists(replace(plan, faults=(fault,)), self.test.system, observed=False)

@@ -35,7 +35,7 @@ from splitbrain.reports.story import Story
 from splitbrain.reports.story.logs import TimedLogLine
 from splitbrain.reports.story.nodes import describe_versions
 from splitbrain.reports.story.structure import AnomalyGroup, Moment
-from splitbrain.reports.strength import list_blind_spots, list_shown
+from splitbrain.reports.strength import list_advice, list_blind_spots, list_shown
 from splitbrain.reports.summary import ANSWER_GLYPHS, GLYPHS, format_fault_name, summarize_faults, summarize_verdict
 from splitbrain.reports.terminal.coverage import FIGURES, describe_circumstance, format_figures
 from splitbrain.reports.terminal.report import format_story
@@ -182,7 +182,7 @@ def _describe_verdict(content: Content) -> dict[str, Any]:
         "facts": _list_facts(content),
         "gaps": [sanitize(gap.detail, limit=800) for gap in gaps],
         "errors": [(sanitize(error.error, TITLE_LIMIT), error.count) for error in result.errors],
-        "advice": [sanitize(advice, NOTE_LIMIT) for advice in dict.fromkeys(gap.advice for gap in gaps)],
+        "advice": [sanitize(advice, NOTE_LIMIT) for advice in list_advice(result)] if gaps else [],
         "shown": list_shown(result),
         "untested": (*content.story.untested, *list_blind_spots(result)),
     }

@@ -115,14 +115,14 @@ def draw_story(story: Story) -> StoryPicture | None:
     client_tops = {}
     for row in nodes[:1]:
         node_tops[row.node] = picture.height
-        picture.add(NODE_ROW_PX, _draw_node(row, axis), row.node)
+        picture.add(NODE_ROW_PX, _draw_node(row, axis), *_name_node(row))
     for client in clients:
         client_tops[client] = picture.height
         operations = [operation for operation in story.operations if operation.client == client]
         picture.add(CLIENT_ROW_PX, _draw_operations(operations, axis, timed), client, "client")
     for row in nodes[1:]:
         node_tops[row.node] = picture.height
-        picture.add(NODE_ROW_PX, _draw_node(row, axis), row.node)
+        picture.add(NODE_ROW_PX, _draw_node(row, axis), *_name_node(row))
     for fault in faults:
         picture.add(FAULT_ROW_PX, _draw_fault(fault), "fault")
 
@@ -133,6 +133,11 @@ def draw_story(story: Story) -> StoryPicture | None:
     picture.parts.insert(0, group(background))
     picture.add(FOOT_ROW_PX, _draw_durations(axis, timed))
     return picture
+
+
+def _name_node(row: NodeRow) -> tuple[str, str]:
+    """Return the name and the note of a node's row. A service has the name that the story's text gives it."""
+    return (row.service, row.node) if row.service else (row.node, "")
 
 
 def _position(axis: Axis, time: int) -> float:
@@ -265,7 +270,7 @@ def _select_faults(nodes: Sequence[NodeRow], axis: Axis) -> list[_DrawnFault]:
         for fault, extent in _clip_faults(row, axis):
             if fault.condition not in IN_ROW:
                 drawn = by_id.setdefault(fault.fault, _DrawnFault(fault.condition, extent, nodes=[]))
-                drawn.nodes.append(row.node)
+                drawn.nodes.append(row.service or row.node)
     return list(by_id.values())[:FAULTS_MAX]
 
 

@@ -16,6 +16,7 @@ A fault is related if:
 
 - it hit a node while that node answered, or hit the leader while an operation waited;
 - it hit a service behind the application while an operation ran, or was the first to hit one after a missed change;
+- it was the first to kill such a service after the origin, or is a user's command that may have done so;
 - it ended the leadership before a related election;
 - it kept the victim away from the change, or restarted a node that had it;
 - it was active when a change that is lost was acknowledged;
@@ -376,7 +377,7 @@ class Relations:
                 if _overlaps(fault, acknowledged_ns, acknowledged_ns):
                     yield fault, TOUCHES
 
-        for fault in self._find_faults_behind(faults):
+        for fault in (*self._find_faults_behind(faults), *self._find_kill_behind(faults)):
             yield fault, POSSIBLE
 
         causes_of_loss = self._find_causes_of_loss(faults)
@@ -402,6 +403,16 @@ class Relations:
         since_ns = answer_ns(self.example.last_sight or missed) - NOTICE_NS
         behind = [fault for fault in faults if self.nodes_behind.intersection(fault.nodes)]
         return [fault for fault in behind if _overlaps(fault, since_ns, self.end_ns)][:1]
+
+    def _find_kill_behind(self, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
+        """Return the first fault since the origin through which a service behind the application may have lost data."""
+        if self.origin is None or not self.nodes_behind:
+            return []
+        since_ns, _ = _span_ns(self.example.last_sight or self.origin)
+        later = [fault for fault in faults if fault.start_ns >= since_ns]
+        kills = [fault for fault in later if fault.facts.crashes and self.nodes_behind.intersection(fault.nodes)]
+        commands = [fault for fault in later if not fault.nodes]  # a user's command may hit any node
+        return (kills or commands)[:1]
 
     def _find_cause_of_lag(self) -> list[FaultEvidence]:
         """Return the last fault from which the victim may not have recovered when the origin's change was made.

@@ -36,7 +36,7 @@ from splitbrain.harness.verdicts.verdict import Verdict, flatten_verdicts
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.nodes import describe_versions
 from splitbrain.reports.story.picture import ASCII, UNICODE, draw_run, draw_story
-from splitbrain.reports.strength import list_blind_spots, list_shown
+from splitbrain.reports.strength import list_advice, list_blind_spots, list_shown
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
@@ -429,7 +429,7 @@ class _ReportWriter:
         gaps = [gap for gap in self._result.gaps if not gap.is_tolerated]
         details = " ".join(gap.detail for gap in gaps)
         errors = [sanitize(str(error), TITLE_LIMIT) for error in self._result.errors]
-        advice = " ".join(dict.fromkeys(gap.advice for gap in gaps))
+        advice = " ".join(list_advice(self._result))
         yield from self._wrapper.label("why", sanitize(details, limit=800), "yellow", max_lines=4)
         yield from self._wrapper.label_list("errors", errors, max_lines=1)
         yield from self._wrapper.label("change", sanitize(advice, SENTENCE_LIMIT), "bold", max_lines=3)

@@ -29,6 +29,7 @@ class ComposeService:
         environment: As written, with `${VARIABLES}`.
         command: Its entrypoint and command, as one line.
         health_check: Its test, as one line.
+        dependencies: The names in its `depends_on`.
     """
 
     name: str
@@ -38,7 +39,7 @@ class ComposeService:
     environment: Mapping[str, str]
     command: str
     health_check: str
-    has_dependencies: bool
+    dependencies: tuple[str, ...]
 
 
 class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no type hints
@@ -159,7 +160,7 @@ def _parse_service(name: str, definition: Mapping[str, Any], variables: Mapping[
         environment={key: str(value) for key, value in environment.items() if value},
         command=f"{_join(definition.get('entrypoint'))} {_join(definition.get('command'))}".strip(),
         health_check=_join((definition.get("healthcheck") or {}).get("test")),
-        has_dependencies=bool(definition.get("depends_on")),
+        dependencies=tuple(definition.get("depends_on") or ()),
     )
 
 

@@ -97,7 +97,7 @@ DATABASES: Final = (
     Database("mysql", 3306, ("mysql", "mysql-server", "mariadb", "mariadb-galera", "percona"), _find_mysql_login),
     Database("mongodb", 27017, ("mongo", "mongodb", "mongodb-community-server"), _find_mongodb_login),
     Database("etcd", 2379, ("etcd",)),
-    Database("kafka", 9092, ("kafka", "redpanda")),
+    Database("kafka", 9092, ("kafka", "redpanda"), workload="kafka"),
     Database("amqp", 5672, ("rabbitmq",), workload="queue"),
     Database("nats", 4222, ("nats",)),
     Database("redis", 6379, ("redis", "redis-cluster", "valkey", "valkey-cluster", "keydb"), _find_redis_login),

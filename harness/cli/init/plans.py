@@ -31,6 +31,13 @@ RUN: Final = f"splitbrain run {PLAN_FILE}"
 HTTP_PORTS: Final = (80, 3000, 4000, 5000, 8000, 8080, 8081, 8888, 9000)
 TOOLS: Final = re.compile(r"admin|grafana|prometheus|jaeger|mailhog|minio|-(exporter|express|ui|commander)$")
 """Images that serve HTTP, but are not the user's application."""
+CACHES: Final = re.compile(r"cache|varnish|hazelcast|dragonfly")
+"""Names and images of services that an application uses, even if its `depends_on` leaves them out."""
+PROMISES: Final = {
+    **dict.fromkeys(("register", "append", "set", "counter"), ("linearizability", "durability")),
+    "queue": ("at-least-once", "durability"),
+}
+"""What a plan for Compose promises, by its workload. Only with durability are all copies of the data killed at once."""
 
 SERVER: Final = 'server = "./my-server --listen {host}:{port} --peers {peers} --data {data}"'
 PRACTICE: Final = f"""\
@@ -130,17 +137,20 @@ def draft_for_compose(file: Path, starter: Starter | None) -> Draft:
     stores = [service for service in services if find_database(service)]
     called = _find_web_services([service for service in services if service not in stores])
     if called:
-        target = _aim_at_web_service(called, stores)
+        target = _aim_at_web_service(called, services)
     elif stores:
         target = _aim_at_database(stores, file)
     else:
         target = _aim_at_all(services)
 
-    fields = ['on = "compose"', "time_limit_s = 60"]
+    fields = ['on = "compose"', "time_limit_s = 60", *target.fields]
     client, advice = target.client, target.advice
     starter = starter or target.starter
+    promises = PROMISES.get(starter.workload if starter else target.workload)
+    if promises:
+        fields.append(f"promises = {json.dumps(promises)}  # without durability, data may be lost in a kill")
     if starter:
-        fields.append(starter.format_workload())
+        fields.append(f"workload = {_quote(starter.workload)}")
         client, advice = [starter.format_option()], f"Fill in the functions of {starter.file}. "
     lines = [*fields, "", "[options]", f"compose_file = {_quote(str(file))}", *target.options, *client]
     return Draft(
@@ -153,23 +163,39 @@ def draft_for_compose(file: Path, starter: Starter | None) -> Draft:
 
 @dataclass(frozen=True)
 class _Target:
-    """What a plan tests. `options` and `client` are lines of the plan, and `advice` is about that client."""
+    """What a plan tests. `fields`, `options` and `client` are its lines; `advice` and `workload` are the client's."""
 
     description: str
     options: Sequence[str]
     client: Sequence[str] = ()
     advice: str = ""
     starter: Starter | None = None
+    workload: str = "register"
+    fields: Sequence[str] = ()
 
 
-def _aim_at_web_service(called: Sequence[ComposeService], stores: Sequence[ComposeService]) -> _Target:
+def _aim_at_web_service(called: Sequence[ComposeService], services: Sequence[ComposeService]) -> _Target:
+    others = [service for service in services if service not in called]
+    hit = [service for service in others if _is_behind(service, called)]
+    spared = [service for service in others if service not in hit]
     description = f"the web service {_join_names(called)}"
     addresses = ",".join(f"{service.name}:{_find_http_port(service)}" for service in called)
     options = [f"call = {_quote(addresses)}  # where clients send their requests"]
-    if stores:
-        description += f", while faults hit {_join_names(stores)}"
-        options.append(f"hit = {_quote(_join_names(stores))}  # where faults strike")
-    return _Target(description, options, REQUESTS, advice="Its two requests are only examples: change them to yours.\n")
+    if hit:
+        description += f", while faults hit {_join_names(hit)}"
+        options.append(f"hit = {_quote(_join_names(hit))}  # where faults strike")
+    if hit and spared:
+        description += f".\nFaults spare {_join_names(spared)}: add to `hit` what your service uses"
+    advice = "Its two requests are only examples: change them to yours.\n"
+    return _Target(description, options, REQUESTS, advice, workload="append", fields=["rate = 100"])
+
+
+def _is_behind(service: ComposeService, called: Sequence[ComposeService]) -> bool:
+    """Whether the application seems to use a service: a database, a cache, or another that it depends on."""
+    if TOOLS.search(service.image) and not find_database(service):
+        return False
+    is_dependency = any(service.name in application.dependencies for application in called)
+    return bool(is_dependency or find_database(service) or CACHES.search(f"{service.name} {service.image}"))
 
 
 def _aim_at_database(stores: Sequence[ComposeService], file: Path) -> _Target:
@@ -182,7 +208,8 @@ def _aim_at_database(stores: Sequence[ComposeService], file: Path) -> _Target:
         return _Target(_join_names(nodes), options, starter=Starter(workload=database.workload))
     login = _find_login(database, nodes, file)
     advice = f"Export {login.password[1:]}, which must have the password.\n" if login.has_variable else ""
-    return _Target(_join_names(nodes), options, [f"client = {_quote(database.format_url(login))}"], advice)
+    client = [f"client = {_quote(database.format_url(login))}"]
+    return _Target(_join_names(nodes), options, client, advice, workload=database.workload)
 
 
 def _aim_at_all(services: Sequence[ComposeService]) -> _Target:
@@ -195,7 +222,7 @@ def _find_web_services(services: Sequence[ComposeService]) -> list[ComposeServic
     candidates = [service for service in services if _find_http_port(service) and not TOOLS.search(service.image)]
     if not candidates:
         return []
-    best = max(candidates, key=lambda service: (bool(service.build), service.has_dependencies))
+    best = max(candidates, key=lambda service: (bool(service.build), bool(service.dependencies)))
     return [service for service in candidates if _identify_program(service) == _identify_program(best)]
 
 
@@ -212,7 +239,7 @@ def _find_http_port(service: ComposeService) -> int | None:
     for port in service.ports:
         if port in HTTP_PORTS:
             return port
-    if service.build and service.has_dependencies and service.ports:
+    if service.build and service.dependencies and service.ports:
         return service.ports[0]
     return None
 

@@ -88,7 +88,8 @@ class ComposeEnvironment(Environment):
             command = shlex.join(["docker", "compose", "-f", str(_find_file(options)), "up", "-d", *to_start])
             what = " or ".join(missing) or "the project"
             others = f" (these run: {', '.join(sorted(running))})" if running else ""
-            return f"no container of {what} runs; start it with `{command}`{others}"
+            or_else = "correct the name, or " if running else ""
+            return f"no container of {what} runs{others}; {or_else}start it with `{command}`"
         projects = sorted({entry["Labels"][f"{LABEL}.project"] for entry in entries})
         if len(projects) > 1:
             return f"the projects {' and '.join(projects)} run from this file; choose one with COMPOSE_PROJECT_NAME"

@@ -124,3 +124,10 @@ def test_the_terminal_truncates_neither_claims_nor_gaps() -> None:
     terminal = render_terminal(result, width=60)
     assert shown in terminal
     assert gap.detail in terminal
+
+
+def test_a_run_that_was_interrupted_is_not_told_to_change_its_plan() -> None:
+    claim = Claim("faults", gaps=(Gap("No kill was injected.", "Raise --time-limit."),))
+    result = replace(RESULT, outcome="untested", claims=(claim,))
+    assert "Raise --time-limit." in render_terminal(result, width=100)
+    assert "change Let the run finish." in render_terminal(replace(result, interrupted=True), width=100)

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import main
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
-from splitbrain.harness.plan.plan import read_fields
+from splitbrain.harness.plan.plan import Service, read_fields
 from splitbrain.harness.runs.resolve import resolve
 from tests.support import ROOT
 
@@ -62,6 +63,7 @@ def test_its_last_two_lines_make_it_a_plan_for_a_server() -> None:
             "mysql://root:123@HOST/a",
         ),
         ("{image: 'host:5000/valkey/valkey:8', command: --port 7000 --requirepass x}", "db:7000", "redis://:x@HOST"),
+        ("{image: redpanda}", "db:9092", "kafka://HOST"),
         ("{image: '${ABSENT:-mongo}:8'}", "db:27017", "mongodb://HOST"),
         ("{image: ours, ports: [{target: 2379, published: 1}]}", "db:2379", "etcd://HOST"),
     ],
@@ -101,6 +103,34 @@ def test_clients_call_a_web_service_and_faults_hit_its_databases() -> None:
 """)
     assert (options["call"], options["hit"]) == ("app:4321", "db,cache")
     assert options["client"] == "http://{host}:{port}"
+
+
+def test_caches_and_dependencies_are_hit_and_the_others_are_named(capsys: Output) -> None:
+    options = init("""
+  app: {build: ., ports: [3000], depends_on: {prices: {condition: service_started}}}
+  prices: {image: ours}
+  sessions: {image: memcached}
+  worker: {image: worker}
+""")
+    assert options["hit"] == "prices,sessions"
+    assert "Faults spare worker" in capsys.readouterr().out
+
+
+def test_a_run_of_the_plan_for_a_service_soon_kills_its_database(monkeypatch: pytest.MonkeyPatch) -> None:
+    behind = Service(name="db", is_called=False, is_hit=True)
+    services = (Service(name="app", is_called=True, is_hit=False), behind, behind)
+    monkeypatch.setattr(ComposeEnvironment, "list_services", lambda _self, _options: services)
+    init("  app: {build: ., ports: [80]}\n  db: {image: redis}")
+    plan = resolve(read_fields(PLAN)).plan
+    assert "durability" in plan.promises
+    assert "kill-all" in plan.episodes[:2]
+
+
+@pytest.mark.parametrize("line", ['promises = ["durability"]', "rate = 5"])
+def test_a_field_at_the_end_of_the_plan_is_sent_to_its_place(line: str) -> None:
+    PLAN.write_text(f"[options]\n{line}\n")
+    with pytest.raises(PlanError, match=r"move its line above \[options\]"):
+        resolve(read_fields(PLAN))
 
 
 def test_the_example_service_gets_the_roles_of_its_own_plan() -> None:

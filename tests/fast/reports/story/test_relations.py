@@ -16,6 +16,7 @@ from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.suites import suite_of
 from splitbrain.harness.verdicts.result import FaultEvidence
+from splitbrain.reports.html.picture import draw_story as draw_for_page
 from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.story.logs import COMMON_EVENTS, LogEvent, Origin, find_seen_leaders, read_events
 from splitbrain.reports.story.nodes import build_node_rows
@@ -331,3 +332,20 @@ def test_a_leader_of_a_shard_leads_after_its_restart_unless_it_was_replaced() ->
     events = find_seen_leaders([sighting(1, "n3", n1=1, n3=2), sighting(300, "n4", n1=1, n4=2)])
     rows = build_node_rows(["n1", "n3"], events, [kill("n1", 200, 400), kill("n3", 200, 400)], SECOND)
     assert [row.roles[-1].state for row in rows] == ["leader", "follower"]
+
+
+def test_a_story_of_services_shows_the_kill_that_set_a_counter_back() -> None:
+    increments = [(100, 110, 1), (200, 210, 2), (5000, 5010, 1)]
+    history = record([Succeeded(start, stop, "increment", 1, result) for start, stop, result in increments], "counter")
+    services = [{"name": name, "is_called": name == "web", "is_hit": True} for name in ("web", "store", "cache")]
+    result = msgspec.structs.replace(
+        judge(history, suite_of(history.header), Budget(30.0), title="made"),
+        faults=(kill("n2", 1000, 2000), kill("n2", 3000, 4000)),
+        plan={"nodes": 3, "services": services},
+    )
+    story = build_story(result, StorySources(history))
+    assert [moment.time_ns for moment in story.moments if moment.text == "store is killed."] == [1000 * MS]
+    assert "No fault hit web or cache." in story.untested
+    picture = draw_for_page(story)
+    assert picture is not None
+    assert {"web", "store"} <= {row.name for row in picture.rows}

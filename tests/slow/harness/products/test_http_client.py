@@ -149,7 +149,7 @@ def test_one_error_in_the_trial_does_not_rule_null_out(store: Store, monkeypatch
 @pytest.mark.parametrize(
     ("mistake", "message"),
     [
-        ({"http_absent": "410"}, "--http-absent"),
+        ({"http_absent": "410"}, r"`GET /{key}` \(http_read in a plan\).*--http-absent"),
         ({"http_mismatch": "409"}, "--http-mismatch"),
         ({"http_read": "GET /{key}"}, "not a single value"),
         ({"http_read": "GET /{key} -> data"}, "no `data`"),

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli.subject import find_subject
+from splitbrain.harness.environments.compose.environment import ComposeEnvironment
 from splitbrain.harness.environments.compose.services import ServiceSelection, choose_network, get_service_name
+from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.schedule.episodes import list_feasible
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import read_fields
+from splitbrain.harness.plan.plan import Service, read_fields
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.testing.cluster import DrivenCluster
 from tests.support import ROOT
 
 
@@ -71,3 +76,42 @@ def test_the_example_has_a_short_plan_that_finds_its_compose_file() -> None:
 def test_a_compose_file_can_be_the_subject_of_a_run() -> None:
     file = str(ROOT / "examples" / "service" / "docker-compose.yml")
     assert find_subject([file]).options == ["--on", "compose", "--compose-file", file]
+
+
+def resolve_with_services(monkeypatch: pytest.MonkeyPatch, **fields: Any) -> Any:
+    """Resolve a plan for the service web, which is n1, and db, which is n2 and n3."""
+    db = Service(name="db", is_called=False, is_hit=True)
+    services = (Service(name="web", is_called=True, is_hit=False), db, db)
+    monkeypatch.setattr(ComposeEnvironment, "refused", lambda _self, _options: None)
+    monkeypatch.setattr(ComposeEnvironment, "count", lambda _self, _options: 3)
+    monkeypatch.setattr(ComposeEnvironment, "list_services", lambda _self, _options: services)
+    return resolve({"on": "compose", "options": {"call": "web", "client": "redis://{host}:{port}"}, **fields})
+
+
+def test_the_name_of_a_service_stands_for_its_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert resolve_with_services(monkeypatch, target="db").plan.target == "n2,n3"
+
+    own_faults = {"wipe": {"inject": "true", "lift": "true", "target": "web"}}
+    assert resolve_with_services(monkeypatch, own_faults=own_faults).plan.own_faults["wipe"].target == "n1"
+
+    faults = [{"kind": "kill", "target": "web"}, {"kind": "partition", "cuts": [["web", "db"]]}]
+    kill, cut = resolve_with_services(monkeypatch, faults=faults).plan.faults
+    assert (kill.target, cut.cuts) == ("n1", (("n1", "n2"), ("n1", "n3")))
+
+
+def test_a_test_may_name_a_service_that_has_one_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    addresses = SimpleNamespace(address=lambda node: (node, 80))
+    controls = SimpleNamespace(cluster=SimpleNamespace(for_clients=lambda: addresses))
+    run: Any = SimpleNamespace(test=resolve_with_services(monkeypatch), controls=controls)
+    cluster = DrivenCluster(run)
+    assert cluster.address("web") == ("n1", 80)
+    with pytest.raises(UsageError, match="name one of n2, n3"):
+        cluster.address("db")
+    with pytest.raises(UsageError, match=r"n1 \(web\)"):
+        cluster.address("wbe")
+
+
+def test_one_sentence_says_what_running_containers_cannot_show() -> None:
+    [sentence] = describe_blind_spots(ComposeEnvironment(None), {})
+    assert "a missing fsync" in sentence
+    assert "--on local" not in sentence
