@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from splitbrain.checkers.core.advisory import Extra
 from splitbrain.checkers.datatypes import ExactlyOnce
+from splitbrain.checkers.datatypes.total_queue import DRY_NS
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending, phases
 from splitbrain.harness.history.op import Op, encode_canonical
@@ -30,7 +31,10 @@ PATIENCE: Final = 50
 REDELIVERY_NS: Final = 35 * 10**9
 """How long missing elements are waited for. SQS and NATS deliver an element again after 30 s by default."""
 PAUSE_NS: Final = 10**9
-"""The pause between two drains of the queues that lack elements."""
+"""The longest pause between two drains of the queues that lack elements."""
+PAUSE_MIN_NS: Final = 10**6
+PAUSE_SHARE: Final = 0.25
+"""Between these two, a pause is this share of the time since a missing element last came out."""
 DELIVERIES_MAX: Final = 10
 """A drain of a queue that may deliver again ends after this many deliveries for each element."""
 
@@ -82,21 +86,26 @@ class Drain:
 class PatientDrain:
     """Generator of drains, until every acknowledged element has come out or `REDELIVERY_NS` have passed.
 
+    A queue may look empty although it is not, as with the short polling of SQS. So the drains follow each other
+    quickly as long as they yield something, and go on for `DRY_NS` after that.
+
     Attributes:
         drain: The current one.
         missing: The acknowledged elements that have not come out, each as (queue, JSON of the element).
         due_ns: When the current drain begins.
-        end_ns: No drain begins after this; None before the first.
+        end_ns: No drain begins after this, unless elements still come; None before the first.
+        progress_ns: When a missing element last came out, or else the first drain began.
     """
 
     drain: Drain
     missing: frozenset[tuple[Any, bytes]]
     due_ns: int = 0
     end_ns: int | None = None
+    progress_ns: int = 0
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
         if self.end_ns is None:
-            return replace(self, end_ns=ctx.time_ns + REDELIVERY_NS).op(ctx)
+            return replace(self, end_ns=ctx.time_ns + REDELIVERY_NS, progress_ns=ctx.time_ns).op(ctx)
         if ctx.time_ns < self.due_ns:
             return Pending(self.due_ns), self
         step = self.drain.op(ctx)
@@ -104,17 +113,20 @@ class PatientDrain:
             return step[0], self
         if not ctx.all_free():
             return BUSY, self
-        if not self.missing or ctx.time_ns >= self.end_ns:
+        waited_ns = ctx.time_ns - self.progress_ns
+        if not self.missing or (ctx.time_ns >= self.end_ns and waited_ns >= DRY_NS):
             return None
         lacking = {key for key, _ in self.missing}
         again = Drain(keys=tuple(key for key in self.drain.enqueued if key in lacking), enqueued=self.drain.enqueued)
-        return replace(self, drain=again, due_ns=ctx.time_ns + PAUSE_NS).op(ctx)
+        pause_ns = min(PAUSE_NS, max(PAUSE_MIN_NS, int(PAUSE_SHARE * waited_ns)))
+        return replace(self, drain=again, due_ns=ctx.time_ns + pause_ns).op(ctx)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         missing = self.missing
         if event.type == "ok" and event.value is not None:
             missing -= {(event.key, encode_canonical(event.value))}
-        return replace(self, drain=self.drain.update(ctx, event), missing=missing)
+        progress_ns = ctx.time_ns if len(missing) < len(self.missing) else self.progress_ns
+        return replace(self, drain=self.drain.update(ctx, event), missing=missing, progress_ns=progress_ns)
 
 
 def _find_missing(events: Sequence[Op]) -> frozenset[tuple[Any, bytes]]:

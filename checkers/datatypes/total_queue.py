@@ -46,12 +46,14 @@ from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History
 from splitbrain.harness.history.infer_model import DRAIN
-from splitbrain.harness.history.op import FINAL_READS
+from splitbrain.harness.history.op import FINAL_READS, READS_CUT
 from splitbrain.harness.history.operations import FAIL, NEVER, OK
 from splitbrain.harness.verdicts.guarantees import AT_LEAST_ONCE, EXACTLY_ONCE
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 QUEUE_MODELS: Final = ("queue", "total-queue")
+DRY_NS: Final = 10 * 10**9
+"""A queue that may deliver again has run dry if nothing came out for this long."""
 
 
 @dataclass(frozen=True)
@@ -127,10 +129,21 @@ class AtLeastOnce(ExactlyOnce):
 
 def _find_start_of_drains(history: History) -> int:
     """Return the event after which a dequeue that finds a queue empty can count as its drain."""
+    if _was_cut_while_delivering(history):
+        return NEVER
     marker = next((op.index for op in history.fault_events if op.f == FINAL_READS), None)
     if marker is None:
         return NEVER if history.header.plan else -1  # a run that was cut off has drained nothing
     return marker
+
+
+def _was_cut_while_delivering(history: History) -> bool:
+    """Whether the final reads ran out of time less than `DRY_NS` after an element came out."""
+    cut = next((op for op in history.fault_events if op.f == READS_CUT), None)
+    if cut is None:
+        return False
+    deliveries = (op for op in history.events if op.f == "dequeue" and op.type == "ok" and op.value is not None)
+    return any((cut.time or 0) - (op.time or 0) < DRY_NS for op in deliveries)
 
 
 def _summarize_deliveries(acknowledged: int, unaccounted: int, redeliveries: int) -> str:

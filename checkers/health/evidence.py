@@ -62,6 +62,10 @@ from splitbrain.harness.verdicts.result import Claim, Gap
 
 SUCCESSES_MIN: Final = 20
 """How many operations must succeed before the final reads."""
+SUCCESS_SHARE_MIN: Final = 0.1
+"""A kind of operation with fewer successes than `SUCCESSES_MIN` needs this many for each try outside the faults."""
+PLAIN_FUNCTIONS: Final = ("add", "append", "enqueue", "increment", "read", "write")
+"""Operations that a healthy system has no reason to refuse, unlike a compare-and-set or a transaction."""
 DOWN_SHARE_MAX: Final = 0.9
 """How much of the time before the final reads a cluster may be down, in outages of `OUTAGE_S` or more."""
 DOWN_LAST_SHARE_MAX: Final = 0.5
@@ -255,6 +259,7 @@ def _need_enough_successes(run: RecordedRun) -> Iterator[Gap]:
     main = ~run.final
     successes = int(np.count_nonzero(run.served & main))
     if successes >= SUCCESSES_MIN:
+        yield from _find_rare_successes(run)
         return
     tried = int(np.count_nonzero(main & run.need_a_server))
     share = f"{successes} of {tried:,} operations" if successes < tried else format_count(successes, "operation")
@@ -266,6 +271,21 @@ def _need_enough_successes(run: RecordedRun) -> Iterator[Gap]:
     if has_tried_enough:
         advice = FIX_ERRORS
     yield Gap(detail, advice)
+
+
+def _find_rare_successes(run: RecordedRun) -> Iterator[Gap]:
+    """Many good reads do not make up for writes that nearly all went wrong, nor the other way round."""
+    operations = run.operations
+    undisturbed = np.ones(len(operations), dtype=bool)
+    for fault in run.faults:
+        undisturbed &= (operations.invoke < fault.start_index) | (operations.invoke > _get_stop_index(fault))
+    for code in operations.function_codes():
+        f = operations.fs[code]
+        tried = (operations.f == code) & ~run.final
+        successes = np.count_nonzero(tried & run.served)
+        needed = min(SUCCESSES_MIN, SUCCESS_SHARE_MIN * np.count_nonzero(tried & undisturbed))
+        if f in PLAIN_FUNCTIONS and 0 < successes < needed:
+            yield Gap(f"Only {successes} of {np.count_nonzero(tried):,} {f} operations succeeded.", FIX_ERRORS)
 
 
 def _need_fitting_answers(run: RecordedRun) -> Iterator[Gap]:

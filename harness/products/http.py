@@ -16,6 +16,7 @@ import asyncio
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from http import HTTPStatus
 from threading import Event, Semaphore, Thread
 from typing import TYPE_CHECKING, Any, Final
 
@@ -30,6 +31,8 @@ if TYPE_CHECKING:
 PIECE_BYTES: Final = 65_536
 LINES_AHEAD: Final = 256
 """A stream reads no further ahead of its client, so that the server notices a slow consumer."""
+CUT_OFF: Final = object()
+"""Stands for an answer that only the end of its connection delimits, and whose JSON is empty or unfinished."""
 
 
 def open_http(
@@ -83,6 +86,7 @@ def send_request(
     """Like `request_json`, with a body that is encoded already. A redirection is returned, and not followed.
 
     `timeout_s` limits the whole answer. The pool's timeout limits only each piece, and an answer may never end.
+    The answer may be `CUT_OFF`.
     """
     deadline_ns = clock.monotonic_ns() + timeout_s * 1e9
     pieces = []
@@ -94,7 +98,8 @@ def send_request(
                 response.close()
                 raise TimeoutError("the answer did not end")
         response.release_conn()
-    return response.status, _decode(b"".join(pieces))
+    data = b"".join(pieces)
+    return response.status, CUT_OFF if _may_be_cut_off(response, data) else _decode(data)
 
 
 class JsonStream:
@@ -163,6 +168,15 @@ class JsonStream:
     def _hand_over(self, queue: asyncio.Queue[Any], item: Any) -> None:
         with suppress(RuntimeError):  # the run is over, and its loop closed
             self._loop.call_soon_threadsafe(queue.put_nowait, item)
+
+
+def _may_be_cut_off(response: BaseHTTPResponse, data: bytes) -> bool:
+    """Without a length or chunks, the death of a server looks like the end of its answer."""
+    is_delimited = "Content-Length" in response.headers or "Transfer-Encoding" in response.headers
+    if is_delimited or response.status == HTTPStatus.NO_CONTENT:
+        return False
+    text = data.strip()
+    return not text or (text.startswith((b"[", b"{")) and isinstance(_decode(text), str))
 
 
 def _decode(data: bytes) -> Any:

@@ -31,7 +31,7 @@ from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.products.client_programs import NamesOperations, format_address
 from splitbrain.harness.products.client_urls import ClientUrl, UrlClients
-from splitbrain.harness.products.http import open_pool, send_request
+from splitbrain.harness.products.http import CUT_OFF, open_pool, send_request
 from splitbrain.harness.products.http_requests import (
     OPTIONS,
     AnswerShapeError,
@@ -42,6 +42,7 @@ from splitbrain.harness.products.http_requests import (
     list_declared,
     parse_api,
 )
+from splitbrain.harness.verdicts.guarantees import find_covering
 
 if TYPE_CHECKING:
     from urllib3 import HTTPConnectionPool
@@ -61,6 +62,12 @@ CATCH_UP_S: Final = 10.0
 POLL_S: Final = 0.2
 NULL_ATTEMPTS: Final = 3
 TRIAL_VALUES: Final = (41, 42, 43)
+LONG_LIST: Final = 101
+"""The trial makes a list this long, if `TRIAL_S` allows: pages rarely hold more than 100 elements."""
+FURTHER_ELEMENTS: Final = 10
+"""A read has pages if it shows none of this many further elements."""
+SETTLE_S: Final = 2.0
+"""How long a read may lack elements of the long list before the further ones are sent."""
 
 
 class HttpByUrl(UrlClients):
@@ -181,7 +188,10 @@ class HttpClient:
 
     def _complete(self, op: Op, request: Request, status: int, answer: Any, node: str) -> Op:
         api = self._api
-        error = f"http-{status}" if answer is None else f"http-{status}: {self._quote(str(answer), request)}"
+        error = f"http-{status}" if answer in (None, CUT_OFF) else f"http-{status}: {self._quote(str(answer), request)}"
+        if answer is CUT_OFF and status in api.done and (op.f == "read" or request.place):
+            reason = "cut-off: the answer has no Content-Length, and ended before its value"
+            return op.fail(reason, node=node) if op.f == "read" else op.info(reason, node=node)
         if op.f == "read":
             if status in api.absent:
                 return op.ok(copy.copy(EMPTY[self._service.change]), node=node)
@@ -197,8 +207,10 @@ class HttpClient:
         if op.f == "increment":
             number = _require(int, "a whole number", find_value(answer, request.place)) if request.place else None
             return replace(op.ok(node=node), value=number)
-        if op.f == "cas" and request.place and not _require(bool, "true or false", find_value(answer, request.place)):
-            return op.fail("mismatch", node=node)
+        if request.place and not _require(bool, "true or false", find_value(answer, request.place)):
+            if op.f == "cas":
+                return op.fail("mismatch", node=node)
+            return op.info(f"unconfirmed: {self._quote(str(answer), request)}", node=node)
         return op.ok(node=node)
 
     def _read_value(self, answer: Any, request: Request) -> Any:
@@ -249,6 +261,8 @@ class Trial:
                 await self._repeat(self._try_absent)
             if tries_changes:
                 await self._repeat(self._try_change)
+            if tries_changes and isinstance(EMPTY[change], list):
+                await self._repeat(self._try_long_list)
             if tries_cas:
                 await self._repeat(self._try_cas)
         finally:
@@ -285,6 +299,42 @@ class Trial:
             )
         expected = {"write": second, "increment": 2}.get(f, [first, second])
         await self._wait_for(key, expected, after=f)
+
+    async def _try_long_list(self, key: str) -> None:
+        """Refuse a read that stops growing. Errors and single losses are for the run to judge."""
+        count = await self._insert(key, range(1, LONG_LIST + 1))
+        shown = await self._wait_for_length(key, count, SETTLE_S)
+        if not 0 < shown < count:
+            return
+        further = await self._insert(key, range(LONG_LIST + 1, LONG_LIST + 1 + FURTHER_ELEMENTS))
+        if further == FURTHER_ELEMENTS and await self._wait_for_length(key, shown + 1, CATCH_UP_S) == shown:
+            raise SetupError(
+                f"{self._name('read')} returned only {shown} of {count + further} elements, and there was no fault yet."
+                " If it has pages, ask for one that holds all, as in `?limit=1000`."
+            )
+
+    async def _insert(self, key: str, elements: range) -> int:
+        """Send elements until one is not acknowledged, or the time is over. Return how many were acknowledged."""
+        loop = asyncio.get_running_loop()
+        end_s = loop.time() + min(TRIAL_S, (self._deadline_s - loop.time()) / 2)
+        for count, element in enumerate(elements):
+            op = Op(f=self._service.change, key=key, value=element, node=self._node)
+            if loop.time() >= end_s or (await self._client.invoke(op)).type != "ok":
+                return count
+        return len(elements)
+
+    async def _wait_for_length(self, key: str, length: int, patience_s: float) -> int:
+        """Read until a list has this length, or the patience ends. Return its last length; 0 if no read succeeded."""
+        loop = asyncio.get_running_loop()
+        end_s = loop.time() + patience_s
+        shown = 0
+        while True:
+            read = await self._client.invoke(Op(f="read", key=key, node=self._node))
+            if read.type == "ok":
+                shown = len(read.value)
+            if shown >= length or loop.time() >= end_s:
+                return shown
+            await asyncio.sleep(POLL_S)
 
     async def _try_cas(self, key: str) -> None:
         first, second, third = TRIAL_VALUES
@@ -364,6 +414,11 @@ def _find_change(api: Api, plan: Plan, workload: NamesOperations) -> str:
         raise PlanError(f"The {plan.workload} workload cannot be declared as HTTP requests; it needs a client program.")
     if change not in api.changes:
         raise PlanError(f"The {plan.workload} workload needs --http-{change}.")
+    if change == "append" and plan.promises and not find_covering(["append-only"], plan.promises):
+        raise PlanError(
+            "A list is judged only where linearizability is promised. If reads may lag, judge it as a set, which also"
+            " finds lost writes: declare the same request as --http-add, with --promises eventual."
+        )
     if "read" in needed and change not in api.reads:
         raise PlanError(f"The {plan.workload} workload needs --http-read.")
     if "read" not in needed and not api.changes[change].place:

@@ -60,7 +60,7 @@ class ResolvedTest(Protocol):
 
 def promises_of(plan: Plan, system: System) -> RunPromises | None:
     """Return what is promised with the plan's settings and workload; None if the system and the plan don't say."""
-    table = _build_table(plan.promises) if plan.promises else system.promises
+    table = _build_table(plan) if plan.promises else system.promises
     if table is None:
         return None
     if plan.nodes == 1:
@@ -137,8 +137,9 @@ def may_kill_all(test: ResolvedTest) -> bool:
 # ── --promises and --level ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _build_table(names: Sequence[str]) -> PromiseTable:
-    """Build the table of a system that promises exactly these guarantees, and under `power` only with durability."""
+def _build_table(plan: Plan) -> PromiseTable:
+    """Build the table of a system that promises exactly `--promises`, and after a loss of data only with durability."""
+    names = plan.promises
     guarantees = [TRANSACTIONS if is_isolation_level(name) else name for name in names]
     levels = [name for name in names if is_isolation_level(name)]
     isolation = levels[0] if levels else STRICT.name
@@ -148,7 +149,18 @@ def _build_table(names: Sequence[str]) -> PromiseTable:
         breaks.append(
             Break(given_up, "a power failure may lose data, and --promises has no durability", faults="power")
         )
+        if _may_hold_only_copy_in_memory(plan):
+            reason = "a kill may lose data that is only in memory, and --promises has no durability"
+            breaks.append(Break(given_up, reason, faults="kill"))
     return PromiseTable({}, *breaks, guarantees=guarantees, isolation=isolation)
+
+
+def _may_hold_only_copy_in_memory(plan: Plan) -> bool:
+    """Whether one node of the user's may be alone with the data, and nothing says that they outlast its process."""
+    is_single_server = plan.nodes == 1 and plan.on != "running"  # there, nothing is killed
+    is_alone = plan.system == "own" and (is_single_server or plan.has_roles)
+    rules_out_loss = not {EVENTUAL, AT_LEAST_ONCE, EXACTLY_ONCE}.isdisjoint(plan.promises)
+    return is_alone and not rules_out_loss and not uses_data_folder(plan)
 
 
 def check_names(plan: Plan) -> None:
@@ -208,7 +220,7 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
     Raises:
         PlanError: The workload can test none of the promises.
     """
-    promised = RunPromises(system=plan.system, table=_build_table(plan.promises), settings={}).guarantees
+    promised = RunPromises(system=plan.system, table=_build_table(plan), settings={}).guarantees
 
     # The workload's own checkers, if everything that they judge is promised.
     chosen = []
@@ -236,7 +248,11 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
         chosen.append(DurableAppends())
 
     if not any(checker.info.judged for checker in chosen):
-        hint = " Eventual consistency needs -w set or -w counter." if EVENTUAL in plan.promises else ""
+        hint = ""
+        if EVENTUAL in plan.promises:
+            hint = " Eventual consistency needs -w set or -w counter."
+        elif "durability" in plan.promises:
+            hint = " Add what reads must show, such as linearizability or eventual."
         raise PlanError(f"The {plan.workload} workload tests none of --promises {','.join(plan.promises)}.{hint}")
     return chosen
 

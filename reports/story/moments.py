@@ -192,8 +192,9 @@ class Narrator:
             was_answered_meanwhile = fault.start_ns <= (call.start_ns or 0) and answer_ns(call) < fault.stop_ns
             if call.node in fault.nodes and call.status == "ok" and was_answered_meanwhile:
                 start_ns = max(start_ns, answer_ns(call))
-        if fault.facts.loses_unsynced:
-            # A power failure waits for unsynced data. Until it strikes, its victims still help other nodes to answer.
+        if fault.facts.loses_unsynced or fault.facts.crashes:
+            # A power failure waits for unsynced data, and a container's kill can take seconds. Until the fault
+            # strikes, its victims still help other nodes to answer.
             struck_ns = self.injected_ns.get(fault.fault, 0)
             for call in self.example.calls:
                 if call.status == "ok" and fault.start_ns <= (call.start_ns or 0) <= struck_ns:

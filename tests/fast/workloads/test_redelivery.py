@@ -1,13 +1,14 @@
 """A queue that promises at-least-once may deliver again and late, but must not lose anything."""
 
 import json
+from collections import Counter
 
 import pytest
 
 from splitbrain import Budget, Header, History, Op, run_plan
 from splitbrain.checkers.datatypes import AtLeastOnce
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS
+from splitbrain.harness.history.op import FINAL_READS, NEMESIS, READS_CUT
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
@@ -20,7 +21,7 @@ PLAN = {"promises": ["at-least-once"], "nodes": 1, "nemesis": [], "time_limit_s"
 def list_events(steps):
     events = []
     for f, value in steps:
-        if f == FINAL_READS:
+        if f in (FINAL_READS, READS_CUT):
             events.append({"process": NEMESIS, "type": "info", "f": f})
             continue
         events.append({"process": 0, "type": "invoke", "f": f, "value": value if f == "enqueue" else None})
@@ -53,6 +54,8 @@ def test_check_allows_a_redelivery_and_needs_a_drain_for_a_loss(steps, options, 
         ([PUT, EMPTY, (FINAL_READS, None)], "unknown"),
         ([PUT, EMPTY, (FINAL_READS, None), ("enqueue", 2)], "unknown"),
         ([PUT, (FINAL_READS, None), EMPTY], "invalid"),
+        ([PUT, (FINAL_READS, None), EMPTY, (READS_CUT, None)], "invalid"),
+        ([PUT, ("enqueue", 2), (FINAL_READS, None), GOT, EMPTY, (READS_CUT, None)], "unknown"),
     ],
 )
 def test_in_a_run_only_a_final_read_drains_a_queue(steps, answer):
@@ -92,6 +95,32 @@ def test_the_drain_waits_for_an_element_that_is_held_back(returns_s, outcome, lo
     result = run_plan(PLAN).result
     assert result.outcome == outcome
     assert (result.verdicts[0].counts["lost"], result.verdicts[0].counts["duplicates"]) == (lost, 1)
+
+
+class ShyQueues:
+    """Lossless queues in memory, of which only every fourth dequeue looks."""
+
+    def __init__(self):
+        self.queues = {}
+        self.dequeues = Counter()
+
+    async def invoke(self, op):
+        queue = self.queues.setdefault(op.key, [])
+        if op.f == "enqueue":
+            queue.append(op.value)
+            return op.ok(op.value)
+        self.dequeues[op.key] += 1
+        return op.ok(queue.pop(0) if queue and self.dequeues[op.key] % 4 == 0 else None)
+
+    async def close(self):
+        pass
+
+
+def test_the_drain_empties_a_queue_that_often_looks_empty(monkeypatch):
+    queues = ShyQueues()
+    monkeypatch.setattr(type(SYSTEM), "client", lambda *_: queues)
+    assert run_plan(PLAN | {"time_limit_s": 3}).result.outcome == "valid"
+    assert not any(queues.queues.values())
 
 
 def test_the_promise_chooses_the_queue_and_judges_no_order():

@@ -101,6 +101,17 @@ def test_a_run_needs_twenty_successes_before_the_final_reads():
     assert describe_gaps("operations", make_story(2.0)) == ""
 
 
+@pytest.mark.parametrize(("doubtful", "gap"), [(18, ""), (60, "Only 2 of 62 write operations succeeded.")])
+def test_good_reads_do_not_make_up_for_writes_that_nearly_all_went_wrong(doubtful, gap):
+    story = Story()
+    for end in ["ok"] * 2 + ["info"] * doubtful:
+        story.event(1, "invoke", "write", 5)
+        story.event(1, end, "write", 5)
+        for _ in range(2):
+            story.read(2, 5)
+    assert describe_gaps("operations", story) == gap
+
+
 NO_READ = "No read succeeded (1 tried)."
 NO_WRITE = "No write succeeded or was seen (1 tried)."
 

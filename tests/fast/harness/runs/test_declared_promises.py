@@ -64,6 +64,28 @@ def test_a_setting_excuses_only_the_anomalies_that_it_explains(
 
 
 @pytest.mark.parametrize(
+    ("promises", "changes", "promised"),
+    [
+        ("linearizability", {}, False),
+        ("linearizability", {"nodes": 3}, True),
+        ("linearizability", {"options": {"server": "serve {data}"}}, True),
+        ("linearizability,durability", {}, True),
+    ],
+)
+def test_without_durability_a_kill_may_lose_the_only_copy(
+    promises: str, changes: dict[str, Any], promised: bool
+) -> None:
+    test = parse(f"{OWN} -w append --promises {promises}")
+    plan = msgspec.structs.replace(test.plan, on="local", **changes)
+    declared = promises_of(plan, test.system)
+    assert declared is not None
+    [kind] = [kind for kind in list_installed_kinds() if kind.name == "lost-element"]
+    explanation = declared.explain_anomaly(["kill"], kind, ["append-only"])
+    assert explanation is not None
+    assert explanation.promised is promised
+
+
+@pytest.mark.parametrize(
     ("arguments", "level"),
     [
         ("postgres -w txn", "monotonic-read-committed"),

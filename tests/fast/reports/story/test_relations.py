@@ -122,19 +122,17 @@ def test_the_election_that_replaced_the_node_without_the_write_is_shown() -> Non
     assert story_steps(record(MISSED), [cut], events)[:3] == ["n2, the leader, is killed.", "n1 is elected.", WRITE]
 
 
-def test_a_power_failure_that_waited_for_a_write_comes_after_it() -> None:
-    power = FaultEvidence(
-        fault="power-1", kind="power", nodes=("n2",), detail="n2", start_ns=50 * MS, stop_ns=500 * MS, proven=True
+@pytest.mark.parametrize(("kind", "step"), [("power", "n2 loses power."), ("kill", "n2 is killed.")])
+def test_a_crash_that_was_still_under_way_at_a_write_comes_after_it(kind: str, step: str) -> None:
+    crash = FaultEvidence(
+        fault="crash-1", kind=kind, nodes=("n2",), detail="n2", start_ns=50 * MS, stop_ns=500 * MS, proven=True
     )
     events = list(record(MISSED).events)
     events.insert(
-        1, Op(index=0, time=105 * MS, process=NEMESIS, type="info", f="start-power", value={"fault": "power-1"})
+        1, Op(index=0, time=105 * MS, process=NEMESIS, type="info", f=f"start-{kind}", value={"fault": "crash-1"})
     )
     numbered = [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)]
-    assert story_steps(History(Header(model="register"), numbered), [power], [FIRST_ELECTION])[:2] == [
-        WRITE,
-        "n2 loses power.",
-    ]
+    assert story_steps(History(Header(model="register"), numbered), [crash], [FIRST_ELECTION])[:2] == [WRITE, step]
 
 
 def test_of_several_restarts_only_the_one_that_built_the_answering_state_is_shown() -> None:

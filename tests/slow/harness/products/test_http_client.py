@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -29,6 +30,7 @@ REGISTER = {
     "http_refused": "429",
 }
 COUNTER = {"http_read": "GET /{key} -> value", "http_increment": "POST /{key}"}
+LIST = {"http_read": "GET /{key} -> value", "http_append": "POST /{key} {value} -> ok"}
 
 
 class Store(ThreadingHTTPServer):
@@ -72,7 +74,7 @@ class Handler(BaseHTTPRequestHandler):
         try:
             self.send_response(status)
             self.end_headers()
-            self.wfile.write(json.dumps(answer).encode())
+            self.wfile.write(answer if isinstance(answer, bytes) else json.dumps(answer).encode())
             while self.path == "/endless":
                 self.wfile.write(b" ")
                 time.sleep(0.01)
@@ -127,6 +129,50 @@ def test_the_doubtful_case_is_info(store: Store, key: str, read: str, write: str
     ops = [Op(f="read", key=key), Op(f="write", key=key, value=1), Op(f="cas", key=key, value=[1, 2])]
     assert [completion.type for completion in send(store, REGISTER, *ops)] == [read, write, cas]
     assert len(store.ids) == len(set(store.ids)) == 3  # each was sent once, with an id of its own
+
+
+def serve_lists(store: Store, monkeypatch: pytest.MonkeyPatch, *, shown: slice = slice(None), lost: int = 0) -> None:
+    """Keep lists. Reads show a part, one element is lost, and three keys have odd answers."""
+    odd = {"empty": b"", "half": b'{"value": [1', "declined": {"ok": False}}
+
+    def answer(method: str, key: str, body: Any) -> tuple[int, Any]:
+        elements = store.values.setdefault(key, [])
+        if method == "POST" and body != lost:
+            elements.append(body)
+        return 200, odd.get(key, {"ok": True, "value": elements[shown]})
+
+    monkeypatch.setattr(store, "answer", answer)
+    monkeypatch.setattr(http_client, "LONG_LIST", 12)
+    monkeypatch.setattr(http_client, "TRIAL_S", 30.0)
+    monkeypatch.setattr(http_client, "SETTLE_S", 0.0)
+    monkeypatch.setattr(http_client, "CATCH_UP_S", 0.0)
+
+
+@pytest.mark.parametrize("place", ["", " -> value"])
+def test_an_answer_that_was_cut_off_is_no_absent_key(store: Store, monkeypatch: pytest.MonkeyPatch, place: str) -> None:
+    serve_lists(store, monkeypatch)
+    monkeypatch.setattr(http_client.Trial, "run", AsyncMock())
+    requests = {"http_read": "GET /{key}" + place, "http_append": "POST /{key} {value}"}
+    ops = [Op(f="read", key="empty"), Op(f="read", key="half"), Op(f="append", key="empty", value=1)]
+    assert [completion.type for completion in send(store, requests, *ops)] == ["fail", "fail", "ok"]
+
+
+def test_the_place_of_a_change_must_confirm_it(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    serve_lists(store, monkeypatch)
+    ops = [Op(f="append", key=key, value=1) for key in ("k", "declined", "empty")]
+    assert [completion.type for completion in send(store, LIST, *ops)] == ["ok", "info", "info"]
+
+
+@pytest.mark.parametrize("page", [slice(5), slice(-5, None)])
+def test_a_read_with_pages_accuses_nobody(store: Store, monkeypatch: pytest.MonkeyPatch, page: slice) -> None:
+    serve_lists(store, monkeypatch, shown=page)
+    with pytest.raises(SetupError, match="only 5 of 22 elements"):
+        send(store, LIST)
+
+
+def test_a_loss_in_the_long_list_is_left_to_the_run(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    serve_lists(store, monkeypatch, lost=12)
+    assert send(store, LIST, Op(f="read", key="k"))[0].type == "ok"
 
 
 def test_null_is_not_sent_to_a_service_that_does_not_take_it_for_absent(store: Store) -> None:
