@@ -28,6 +28,7 @@ from splitbrain.harness.history.servers import (
     describe_program,
 )
 from splitbrain.harness.history.upgrades import NodeUpgrade
+from splitbrain.harness.verdicts.fault_facts import name_fault
 from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 GRACE_S: Final = 5.0
@@ -73,7 +74,7 @@ def check_servers(
     for server_exit in servers.exits or ():
         if server_exit.code is None or find_excuse(server_exit, faults):
             continue
-        sentence = describe_exit(server_exit)
+        sentence = describe_exit(server_exit, faults)
         if server_exit.started_s > upgraded_at_s.get(server_exit.node, math.inf):
             sentence = f"{AFTER_UPGRADE}{sentence}"
         signature = make_signature(server_exit.reason)
@@ -186,12 +187,27 @@ def find_allowed_exits(servers: Servers | None, faults: Sequence[FaultWindow]) -
     return statuses
 
 
-def describe_exit(server_exit: ServerExit) -> str:
-    """Describe the exit status, and quote the last lines of the log, or an earlier one if that says why."""
+def describe_exit(server_exit: ServerExit, faults: Sequence[FaultWindow] = ()) -> str:
+    """Describe the exit, and quote the last lines of the log, or an earlier one if that says why."""
+    description = describe_exit_status(server_exit)
+    if crash := _find_crash_before(server_exit, faults):
+        cause = f"{name_fault(crash.kind)} at {crash.start_ns / 1e9:.1f} s"
+        if crash.crash_point:
+            cause += f", {crash.crash_point}"
+        description += f" That start followed a {cause}."
     last_lines = _keep_tail(server_exit.last_lines)
     if server_exit.reason not in last_lines:
-        return f"{describe_exit_status(server_exit)} Its log says: {server_exit.reason}"
-    return f"{describe_exit_status(server_exit)} Last lines: {last_lines}"
+        return f"{description} Its log says: {server_exit.reason}"
+    return f"{description} Last lines: {last_lines}"
+
+
+def _find_crash_before(server_exit: ServerExit, faults: Sequence[FaultWindow]) -> FaultWindow | None:
+    """Return the fault that ended the server's previous process, and so left the files with which it started."""
+    if server_exit.was_stopping:
+        return None
+    crashes = [fault for fault in faults if fault.facts.crashes and server_exit.node in fault.nodes]
+    earlier = [fault for fault in crashes if fault.start_ns / 1e9 < server_exit.started_s and not fault.hit_nothing]
+    return earlier[-1] if earlier else None
 
 
 def describe_exit_status(server_exit: ServerExit) -> str:

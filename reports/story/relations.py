@@ -20,7 +20,8 @@ A fault is related if:
 - it ended the leadership before a related election;
 - it kept the victim away from the change, or restarted a node that had it;
 - it was active when a change that is lost was acknowledged;
-- nothing else explains why the victim lacks the change, and it hit the victim shortly before the change was made.
+- nothing else explains why the victim lacks the change, and it hit the victim shortly before the change was made;
+- no other fault is, and it was the last crash of one of several nodes whose answers disagree.
 
 Where several nodes lead, only the elections of the shards that served the operations count (`shards.py`).
 
@@ -359,6 +360,7 @@ class Relations:
         else:
             for fault, weight in self._find_related_faults(begun):
                 weights[fault] = max(weight, weights.get(fault, 0))
+            weights = weights or dict.fromkeys(self._find_cause_of_divergence(begun), POSSIBLE)
         if self.needed_faults is None:
             return weights
         needed = [fault for fault in begun if fault.fault in self.needed_faults]
@@ -431,6 +433,16 @@ class Relations:
             if self._victim in fault.nodes and _overlaps(fault, start_ns - catch_up_ns, stop_ns):
                 recent.append(fault)
         return recent[-1:]
+
+    def _find_cause_of_divergence(self, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
+        """Return the last crash of a node that answered, if nodes disagree about changes. It may have recovered badly.
+
+        A read that misses a change needs no such cause, since its node may only lag behind.
+        """
+        nodes = {call.node for call in self.calls if call.node}
+        if len(nodes) <= 1 or self.last.is_read or self.elections or self.is_explained:
+            return []
+        return [fault for fault in faults if fault.facts.crashes and nodes.intersection(fault.nodes)][-1:]
 
     def _find_causes_of_repetition(self, write: ClientCall, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
         """A request is sent again if a fault delays its answer, and a log is applied again after a restart."""

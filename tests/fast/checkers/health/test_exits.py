@@ -50,6 +50,14 @@ def test_only_a_fault_that_affected_the_server_excuses_its_exit(faults, started_
     assert (verdict is not None) == is_finding
 
 
+def test_an_exit_names_the_crash_after_which_the_server_was_started():
+    server_exit = ServerExit(node="n2", code=1, last_lines="oh", started_s=19.5, noticed_s=21)
+    crash = replace(fault("power"), crash_point="just after `log` is renamed")
+    faults = [crash, fault("kill", node="n1"), fault("partition")]
+    (anomaly,) = check_servers(Servers(exits=(server_exit,), states={"n2": "stopped"}, events=1), faults).anomalies
+    assert "That start followed a power failure at 10.0 s, just after `log` is renamed. " in anomaly.sentence
+
+
 def test_a_server_may_stop_after_a_random_failure_of_its_simulated_disk():
     server_exit = ServerExit(node="n2", code=1, last_lines="oh", has_bad_disk=True, started_s=0, noticed_s=15)
     assert check_servers(Servers(exits=(server_exit,), states={"n2": "stopped"}, events=1), []) is None

@@ -347,3 +347,14 @@ def test_a_story_of_services_shows_the_kill_that_set_a_counter_back() -> None:
     picture = draw_for_page(story)
     assert picture is not None
     assert {"web", "store"} <= {row.name for row in picture.rows}
+
+
+def test_nodes_that_both_accept_a_change_of_one_value_are_told_with_the_last_crash_of_either() -> None:
+    operations = [
+        Succeeded(5000, 5010, "write", 1, 1),
+        Succeeded(5100, 5110, "cas", [1, 2], [1, 2], node="n2"),
+        Succeeded(5200, 5210, "cas", [1, 3], [1, 3]),
+    ]
+    faults = [kill("n1", 100, 200), kill("n2", 1000, 1200), kill("n3", 2000, 2200)]
+    steps = story_steps(record(operations, "cas-register"), faults)
+    assert [step for step in steps if "killed" in step] == ["n2 is killed."]
