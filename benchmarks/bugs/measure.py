@@ -19,9 +19,11 @@ import json
 import math
 import shlex
 import shutil
+import signal
 import statistics
 import subprocess
 import sys
+import tempfile
 import threading
 import tomllib
 from collections.abc import Sequence
@@ -38,6 +40,8 @@ RAFTSTORE = shlex.quote(str(BUILD / "raftstore"))
 VIOLATION = 1
 VERDICTS = (0, 1, 2)
 """The exit codes of splitbrain that come with a result."""
+KEPT = "It is kept in "
+"""A hunt begins a line so when a round has a new finding."""
 RELEASED_MODES = ("released-plans", "released-hunt")
 Named = TypeVar("Named", "Subject", ReleasedBug)
 INTERRUPTED = threading.Event()
@@ -161,22 +165,37 @@ def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
     return options
 
 
-def call_splitbrain(subject: Subject, words: Sequence[str], options: argparse.Namespace) -> Result:
-    """Run `splitbrain WORDS…` on a subject. Its runs and its output go to a folder of the subject's name."""
+def call_splitbrain(
+    subject: Subject, words: Sequence[str], options: argparse.Namespace, awaited: Sequence[ReleasedBug] = ()
+) -> Result:
+    """Run `splitbrain WORDS…` on a subject. Its runs and its output go to a folder of the subject's name.
+
+    A hunt is interrupted once it has shown all `awaited` bugs, if there are any.
+    """
     folder = options.store / subject.name
     folder.mkdir(parents=True, exist_ok=True)
     log = folder / f"{words[0]}.log"
     command = [*shlex.split(options.splitbrain), *words, *format_system(subject, may_choose=words[0] == "hunt")]
     command += ["--seed", str(options.seed), "--store", str(folder), "--json"]
-    with log.open("w") as output:
-        print(shlex.join(command), file=output, flush=True)
-        process = subprocess.run(command, stdout=subprocess.PIPE, stderr=output, text=True, check=False)
-        output.write(process.stdout)
+    with log.open("w", buffering=1) as output, tempfile.TemporaryFile("w+") as answer:
+        print(shlex.join(command), file=output)
+        with subprocess.Popen(command, stdout=answer, stderr=subprocess.PIPE, text=True) as process:
+            assert process.stderr is not None
+            for line in process.stderr:
+                output.write(line)
+                if awaited and line.startswith(KEPT):
+                    findings = read_run(Path(line.removeprefix(KEPT).strip()))
+                    awaited = [bug for bug in awaited if bug.is_ambiguous or not bug.find_first(findings)]
+                    if not awaited:
+                        process.send_signal(signal.SIGINT)
+        answer.seek(0)
+        text = answer.read()
+        output.write(text)
     if INTERRUPTED.is_set():
         raise KeyboardInterrupt
-    if process.returncode not in VERDICTS or not process.stdout.startswith("{"):
+    if process.returncode not in VERDICTS or not text.startswith("{"):
         return Result(is_violation=False, document={}, log=log)
-    return Result(is_violation=process.returncode == VIOLATION, document=json.loads(process.stdout), log=log)
+    return Result(is_violation=process.returncode == VIOLATION, document=json.loads(text), log=log)
 
 
 def measure(subject: Subject, options: argparse.Namespace) -> Row:
@@ -271,10 +290,10 @@ def make_subject(release: str) -> Subject:
     return Subject(release, product=release)
 
 
-def hunt_release(release: str, options: argparse.Namespace) -> Trial:
-    """Hunt to the time limit: a release has other bugs too, and the hunt is not told which one we wait for."""
+def hunt_release(release: str, awaited: Sequence[ReleasedBug], options: argparse.Namespace) -> Trial:
+    """Hunt on after a finding: a release has other bugs too, and the hunt is not told which ones we wait for."""
     words = ["hunt", "--time-limit", options.time_limit, "--keep-going", "--no-shrink"]
-    result = call_splitbrain(make_subject(release), words, options)
+    result = call_splitbrain(make_subject(release), words, options, awaited)
     return Trial(result, read_hunt(result.document) if result.document else [])
 
 
@@ -331,7 +350,8 @@ def measure_released(options: argparse.Namespace) -> int:
             if options.mode == "released-plans":
                 trial = run_plan(bug, release, options)
             else:
-                trial = hunts.get(release) or hunt_release(release, options)
+                awaited = [other for other in bugs if other.buggy == release]
+                trial = hunts.get(release) or hunt_release(release, awaited, options)
                 hunts[release] = trial
             has_failed |= not trial.result.document
             if bug.find_first(trial.findings) and not bug.is_ambiguous:
