@@ -68,6 +68,8 @@ PLAIN_FUNCTIONS: Final = ("add", "append", "enqueue", "increment", "read", "writ
 """Operations that a healthy system has no reason to refuse, unlike a compare-and-set or a transaction."""
 DOWN_SHARE_MAX: Final = 0.9
 """How much of the time before the final reads a cluster may be down, in outages of `OUTAGE_S` or more."""
+COMEBACKS_MIN: Final = 3
+"""It may be down for longer if it came back so often, and served `SUCCESSES_MIN` operations each time."""
 DOWN_LAST_SHARE_MAX: Final = 0.5
 """The largest share of that time for an outage that lasts until the end and exceeds `PATIENCE_S`."""
 PATIENCE_S: Final = 10.0
@@ -319,14 +321,18 @@ def _need_service(run: RecordedRun) -> Iterator[Gap]:
     pauses_s = np.diff(pause_starts_ns, append=end_ns) / 1e9
     # A workload may rest between bursts, which is no outage.
     outages_s = pauses_s - _measure_idle_s(invokes_ns, responses_ns, pause_starts_ns)
-    down_s = float(outages_s[outages_s >= OUTAGE_S].sum())
+    is_outage = outages_s >= OUTAGE_S
+    down_s = float(outages_s[is_outage].sum())
+    # Pause i ends with success i. So outages at 1 and 4 among 9 successes are followed by [3, 5] successes.
+    successes_after_outages = np.diff(np.flatnonzero(is_outage), append=len(successes_ns))
+    comebacks = np.count_nonzero(successes_after_outages >= SUCCESSES_MIN)
 
     of_the_phase = f"of the {length_s:.1f} s before the final reads"
     advice = ADVICE_MILDER_FAULTS if run.faults else FIX_ERRORS
     last_pause_s = pauses_s[-1]
     if last_pause_s >= max(PATIENCE_S, DOWN_LAST_SHARE_MAX * length_s):
         yield Gap(f"No operation succeeded in the last {last_pause_s:.1f} {of_the_phase}.", advice)
-    elif down_s > DOWN_SHARE_MAX * length_s:
+    elif down_s > DOWN_SHARE_MAX * length_s and comebacks < COMEBACKS_MIN:
         yield Gap(f"The cluster was unavailable for {down_s:.1f} {of_the_phase}.", advice)
     yield from _find_outage_of_a_majority(run, end_ns)
 

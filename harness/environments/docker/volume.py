@@ -60,6 +60,8 @@ FITHAW: Final = 0xC0045878
 BUSY_PAUSES_S: Final = (0.0, 0.02, 0.05, 0.1, 0.2, 0.4, 0.8)
 """Pauses before each attempt to unmount or remount a file system that is busy."""
 COMPARED_BYTES_MAX: Final = 64 << 20
+COMPARED_FILES_MAX: Final = 100
+"""Only the newest files are torn, and their losses counted. The others keep what ext4 has kept."""
 MOUNT_OPTIONS: Final = "loop,errors=remount-ro,noauto_da_alloc,nobarrier"
 """Without noauto_da_alloc, ext4 makes up for a missing fsync before a rename. Barriers would sync the image file."""
 UNDOING_SHARE: Final = 0.8
@@ -190,9 +192,12 @@ class Volume:
         before = self._read_files()
         self._shut_down()
         written = dict(before.values())
+        inodes = {inode for inode, _ in written}
         torn = []
-        for name, path in self._list_files().items():
-            if phrase := self._tear(name, written.pop(_identify(path), b""), random):
+        for name, entry in self._list_files().items():
+            if entry.inode() not in inodes:
+                continue
+            if phrase := self._tear(name, written.pop(_identify(Path(entry)), b""), random):
                 torn.append(phrase)
         lost_bytes = self._count_lost_bytes(before)
         self.resume_watcher()
@@ -324,18 +329,30 @@ class Volume:
         finally:
             os.close(descriptor)
 
-    def _list_files(self) -> dict[str, Path]:
-        top = self.folder / DATA
-        paths = [path for path in sorted(top.rglob("*")) if path.is_file() and not path.is_symlink()]
-        return {path.relative_to(top).as_posix(): path for path in paths}
+    def _list_files(self, folder: str = "") -> dict[str, os.DirEntry[str]]:
+        """List the regular files by their names below the data folder, without a system call for each.
+
+        After each call, this thread waits for the busy clients to give up the interpreter's lock. With the thousand
+        files of a database, a power failure took 20 s.
+        """
+        files = {}
+        for entry in sorted(os.scandir(self.folder / DATA / folder), key=lambda entry: entry.name):
+            if entry.is_dir(follow_symlinks=False):
+                files.update(self._list_files(f"{folder}{entry.name}/"))
+            elif entry.is_file(follow_symlinks=False):
+                files[folder + entry.name] = entry
+        return files
 
     def _read_files(self) -> dict[str, File]:
-        """Read the data files, newest first, up to COMPARED_BYTES_MAX in total, and without reserved zeros."""
+        """Read the newest data files, up to COMPARED_BYTES_MAX in total, and without reserved zeros."""
+        entries = self._list_files()
+        newest_first = sorted(entries, key=lambda name: -entries[name].stat().st_mtime_ns)
         bytes_left = COMPARED_BYTES_MAX
         files = {}
-        for name, path in sorted(self._list_files().items(), key=lambda entry: -entry[1].stat().st_mtime_ns):
+        for name in newest_first[:COMPARED_FILES_MAX]:
             if bytes_left <= 0:
                 break
+            path = Path(entries[name])
             size = min(bytes_left, find_written_size(path))
             size += -size % BLOCK_BYTES  # whole blocks, or a sector could be torn
             files[name] = File(_identify(path), _read_start(path, size))
@@ -344,8 +361,10 @@ class Volume:
 
     def _count_lost_bytes(self, before: Mapping[str, File]) -> int:
         contents = {name: file.content.rstrip(b"\0") for name, file in before.items()}
-        paths = self._list_files()
-        after = {name: _read_start(paths[name], len(content)) for name, content in contents.items() if name in paths}
+        after = {}
+        for name, entry in self._list_files().items():
+            if name in contents:
+                after[name] = _read_start(Path(entry), len(contents[name]))
         return count_lost_bytes(contents, after)
 
 

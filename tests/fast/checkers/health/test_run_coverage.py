@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.health.coverage import Coverage
-from splitbrain.checkers.health.evidence import RecordedRun, weigh_claims
+from splitbrain.checkers.health.evidence import SUCCESSES_MIN, RecordedRun, weigh_claims
 from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL
 from splitbrain.harness.history.servers import Servers
 from splitbrain.harness.plan import Plan
@@ -271,6 +271,18 @@ def test_a_cluster_that_serves_for_a_moment_between_long_outages_was_not_tested(
     add_writes(story, 0.2)
     story.event(NEMESIS, "info", FINAL_READS)
     assert "The cluster was unavailable for 18." in describe_gaps("operations", story)
+
+
+@pytest.mark.parametrize(("burst", "is_tested"), [(SUCCESSES_MIN, True), (SUCCESSES_MIN - 1, False)])
+def test_a_cluster_that_comes_back_again_and_again_was_tested_if_it_serves_enough_each_time(burst, is_tested):
+    story = Story()
+    for _ in range(3):
+        add_writes(story, 9, end="fail")
+        for value in range(burst):
+            story.write(1, value)
+    story.event(NEMESIS, "info", FINAL_READS)
+    story.read(1, 5)
+    assert ("The cluster was unavailable" not in describe_gaps("operations", story)) == is_tested
 
 
 @pytest.mark.parametrize("lengths", [(2, 9, 0), (12, 11, 0), (3, 6, 3), (1, 4, 1)])
