@@ -259,10 +259,10 @@ def choose_settings(node: sb.Node, cluster: sb.Members, options: Mapping[str, An
         "port": node.ports["client"],
         "hba_file": f"{node.files}/pg_hba.conf",
     }
-    if options["replication"] == "quorum":
+    standbys = len(cluster.nodes) - 1
+    if standbys and options["replication"] == "quorum":
         settings["synchronous_standby_names"] = "ANY 1 (*)"  # a commit waits until one standby has it on disk
-    elif options["replication"] == "remote-apply":
-        standbys = len(cluster.nodes) - 1
+    elif standbys and options["replication"] == "remote-apply":
         settings["synchronous_standby_names"] = f"ANY {standbys} (*)"
         settings["synchronous_commit"] = "remote_apply"  # a commit waits until reads on all standbys see it
     if options["synchronous_commit"] == "off":

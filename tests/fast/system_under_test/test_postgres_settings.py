@@ -28,6 +28,13 @@ def test_a_commit_with_remote_apply_waits_for_every_standby(nodes: int, monkeypa
     assert f"synchronous_standby_names=ANY {nodes - 1} (*)" in start.command
 
 
+@pytest.mark.parametrize("replication", ["quorum", "remote-apply"])
+def test_a_single_node_waits_for_no_standby(replication: str) -> None:
+    cluster = Members((Address("n1", "n1", {"client": 1}, has_data=False),))
+    options = {"replication": replication, "synchronous_commit": "on"}
+    assert "synchronous_standby_names" not in postgres.choose_settings(cluster.nodes[0], cluster, options)
+
+
 def test_a_cluster_that_already_runs_gets_its_table_once_at_its_own_port(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(postgres, "ask", lambda *_: (False, "17.0", "leads", "1"))
     connect = MagicMock()
