@@ -415,10 +415,12 @@ def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[
 
 
 def _may_leave_out_kinds(run: RecordedRun) -> bool:
-    """Episodes draw their faults at random, so not every kind must occur. One fault that took effect is enough."""
+    """Episodes draw their faults at random, and a file call may never come. One fault that took effect is enough."""
     plan = run.plan
-    has_episodes = bool(plan.episodes) or any(fault.episode for fault in plan.faults or ())
-    return has_episodes and any(fault.had_effect for fault in run.faults)
+    faults = plan.faults or ()
+    has_episodes = bool(plan.episodes) or any(fault.episode for fault in faults)
+    has_only_crash_points = bool(faults) and all(fault.after and fault.after.is_file_call for fault in faults)
+    return (has_episodes or has_only_crash_points) and any(fault.had_effect for fault in run.faults)
 
 
 def _need_every_kind_of_fault(run: RecordedRun) -> Iterator[Gap]:

@@ -55,6 +55,8 @@ CRASHES_PER_PHASE: Final = 2
 PHASE_WEIGHTS: Final = {START: 1.0, CATCH_UP: 1.0}
 MAINTENANCE_SHARE: Final = 0.3
 """The first part of a round is left to its maintenance. An episode waits for a quiet moment, and crashes leave few."""
+AFTER_MAINTENANCE: Final = "power-all"
+"""Maintenance replaces files. If their new names are not durable, the writes that come next are lost with them."""
 MINOR_WEIGHT: Final = 0.5
 """The weight of a stop, and of an operation that makes no file calls of its own."""
 
@@ -63,7 +65,7 @@ class CrashDraws:
     """The crashes of all rounds of one hunt.
 
     Args:
-        usual_nodes: The size of most rounds.
+        usual_nodes: The size of most rounds with crashes.
         spares_majority: Whether only one node may be down at a time. Rounds with crashes then have no episodes.
 
     Attributes:
@@ -156,6 +158,8 @@ class CrashDraws:
         for phase in self._choose_phases(causes):
             _, episode = self._balancer.choose({(phase, name): 1.0 for name in causes[phase]}, [])
             chosen_episodes.append(episode)
+            if self._is_maintenance(phase) and AFTER_MAINTENANCE in episodes:
+                chosen_episodes.append(AFTER_MAINTENANCE)
             crashes += self._choose_in_phase(phase, CRASHES_PER_PHASE, promised_kinds)
         return crashes, list(dict.fromkeys(chosen_episodes))
 

@@ -142,7 +142,7 @@ class Swarm:
         self._crashes = CrashDraws(
             self._list_crash_kinds(),
             self._balancer,
-            usual_nodes=self.plan.nodes,
+            usual_nodes=(self._setups.durable_test or self.test).plan.nodes,
             is_simulated=is_simulated,
             spares_majority=self._spares_majority,
         )

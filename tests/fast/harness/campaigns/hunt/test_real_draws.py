@@ -45,3 +45,10 @@ def test_redis_promises_durability_only_on_one_node_and_is_killed_as_a_whole_onl
     plans = draw_plans({"system": "redis"}, 8)
     killed = [plan for plan in plans if any(fault.episode.startswith("kill-all") for fault in plan.faults)]
     assert {(plan.nodes, plan.options["fsync"]) for plan in killed} == {(1, "always")}
+
+
+def test_a_system_that_is_durable_only_alone_loses_power_there_after_its_maintenance():
+    _, second = draw_plans({"system": "redis"}, 2)
+    episodes = [fault.episode.partition("#")[0] for fault in second.faults if fault.episode]
+    assert second.nodes == 1
+    assert episodes[:3] == ["redis-rewrite-log", "redis-rewrite-log", "power-all"]
