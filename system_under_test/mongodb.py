@@ -110,31 +110,37 @@ PROMISES = sb.PromiseTable(
 
 
 class Drivers:
-    """The driver's connection pools, one for each node and account.
+    """The driver's connection pools for one account, one for each node.
 
-    All clients share them, as the threads of an application do. Each pool has threads that watch its node.
+    Clients share them, as the threads of an application do. Each pool has threads that watch its node.
     """
 
-    def __init__(self) -> None:
-        self._pools: dict[tuple[str, int, str], MongoClient[Any]] = {}
+    def __init__(self, account: str) -> None:
+        self._account = account
+        self._pools: dict[tuple[str, int], MongoClient[Any]] = {}
         self._lock = threading.Lock()
 
-    def get(self, node: sb.Node, account: str) -> MongoClient[Any]:
-        """Return the pool for `node` and `account`, and open it if necessary."""
-        key = (node.host, node.ports["client"], account)
+    def get(self, node: sb.Node) -> MongoClient[Any]:
+        """Return the pool for `node`, and open it if necessary."""
+        key = (node.host, node.ports["client"])
         with self._lock:
             if key not in self._pools:
-                self._pools[key] = open_pool(node, account)
+                self._pools[key] = open_pool(node, self._account)
             return self._pools[key]
 
+    def discard(self, pool: MongoClient[Any]) -> None:
+        """Close one pool. A later call of `get` opens a new one."""
+        with self._lock:
+            self._pools = {key: other for key, other in self._pools.items() if other is not pool}
+        with pymongo.timeout(STATUS_S):  # it tries to end its sessions, also on a node that is down
+            pool.close()
+
     def close(self) -> None:
-        """Close all pools. Later calls of `get` open new ones."""
+        """Close all pools."""
         with self._lock:
             pools = list(self._pools.values())
-            self._pools.clear()
         for pool in pools:
-            with pymongo.timeout(STATUS_S):  # it tries to end its sessions, also on a node that is down
-                pool.close()
+            self.discard(pool)
 
 
 def open_pool(node: sb.Node, account: str) -> MongoClient[Any]:
@@ -201,7 +207,8 @@ class Mongodb(sb.KeyValue):
     only_leader_answers = True
 
     def __init__(self) -> None:
-        self._drivers = Drivers()
+        self._operator_pools = Drivers(OPERATOR)
+        self._client_pools = Drivers(CLIENT)
 
     def check_plan(self, plan: Plan) -> None:
         if plan.nodes > VOTERS_MAX:
@@ -246,7 +253,7 @@ class Mongodb(sb.KeyValue):
             "settings": {"electionTimeoutMillis": ELECTION_TIMEOUT_MS, "heartbeatIntervalMillis": HEARTBEAT_MS},
         }
         with pymongo.timeout(OPERATOR_S):
-            self._drivers.get(cluster.nodes[0], OPERATOR).admin.command("replSetInitiate", configuration)
+            self._operator_pools.get(cluster.nodes[0]).admin.command("replSetInitiate", configuration)
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
         """Create the clients' account and their collection on every node, and log in."""
@@ -259,10 +266,10 @@ class Mongodb(sb.KeyValue):
                     "createUser", CLIENT, pwd=cluster.password, roles=["readWrite"], writeConcern=everywhere
                 )
             for node in cluster.nodes:
-                self._drivers.get(node, CLIENT).admin.command("ping")
+                self._client_pools.get(node).admin.command("ping")
 
     def status(self, node: sb.Node) -> sb.Status:
-        pool = self._drivers.get(node, OPERATOR)
+        pool = self._operator_pools.get(node)
         with pymongo.timeout(STATUS_S):
             replica_set = pool.admin.command("replSetGetStatus")
             # A primary that has won its election catches up before it takes writes.
@@ -279,22 +286,37 @@ class Mongodb(sb.KeyValue):
         return super().client(cluster, home, {**options, "session": MongodbSession()}, seed)
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> MongodbStore:
-        pools = {member.name: self._drivers.get(member, CLIENT) for member in node.members.nodes}
-        return MongodbStore(pools, home=node.name, options=options, deadline_s=deadline_s)
+        """Behind a proxy, each client has pools of its own.
+
+        After one broken connection, the driver stops a whole pool until it has heard from the node again. With shared
+        pools, no operation would succeed during a fault between clients and servers.
+        """
+        servers = self.find_servers(node.members)
+        for server in servers.nodes:
+            self._client_pools.get(server)  # it begins to watch its node
+        home = servers[node.name]
+        is_proxied = (home.host, home.ports["client"]) != (node.host, node.ports["client"])
+        own_pools = Drivers(CLIENT) if is_proxied else None
+        return MongodbStore(self._client_pools, own_pools, servers, node, options, deadline_s)
+
+    def find_servers(self, members: sb.Members) -> sb.Members:
+        """Return the members at their own addresses, if these are a proxy's."""
+        return members.behind or members
 
     def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, str]:
-        documents = self._drivers.get(node, CLIENT)[DATABASE][COLLECTION]
+        documents = self._client_pools.get(node)[DATABASE][COLLECTION]
         with pymongo.timeout(READ_REPLICA_S):
             return {document["_id"]: document["text"] for document in documents.find({"_id": {"$in": keys}})}
 
     async def close_clients(self) -> None:
-        await asyncio.to_thread(self._drivers.close)
+        await asyncio.to_thread(self._client_pools.close)
+        await asyncio.to_thread(self._operator_pools.close)
 
     def _wait_for_primary(self, cluster: sb.Members) -> MongoClient[Any]:
         """Return the operator's pool for the node that takes writes. The caller sets a time limit."""
         while True:
             for node in cluster.nodes:
-                pool = self._drivers.get(node, OPERATOR)
+                pool = self._operator_pools.get(node)
                 if pool.admin.command("hello")["isWritablePrimary"]:
                     return pool
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, Protocol
 
 import pymongo
 from pymongo import MongoClient, errors
 from pymongo.client_session import ClientSession
 from pymongo.collection import Collection
 from pymongo.read_concern import ReadConcern
+from pymongo.server_description import ServerDescription
 from pymongo.write_concern import WriteConcern
 
 from splitbrain.harness import products as sb
@@ -23,7 +24,22 @@ NO_DOCUMENT = ""
 could stand for two different texts."""
 NOT_WRITABLE_PRIMARY = 10107
 """The node refused a write before it began. The driver raises the same class for a write that was interrupted."""
+NO_SESSIONS = "Sessions are not supported"
+"""What the driver says, before it sends anything, on a connection that it opened while the member was starting."""
 WRITE_CONCERNS = {"majority": WriteConcern(w="majority"), "1": WriteConcern(w=1)}
+
+
+class Pools(Protocol):
+    """The driver's pools for one account."""
+
+    def get(self, node: sb.Node) -> MongoClient[Any]:
+        """Return the pool for a node."""
+
+    def discard(self, pool: MongoClient[Any]) -> None:
+        """Close a pool, so that `get` opens a new one."""
+
+    def close(self) -> None:
+        """Close all pools."""
 
 
 class MongodbSession:
@@ -57,8 +73,9 @@ class MongodbStore:
     """Implements `harness.products.key_value.Store`.
 
     Args:
-        pools: The driver's pool for each node, by name.
-        home: The name of the client's own node.
+        shared: The pools of all clients. They connect to the `servers`, and know which of them takes writes.
+        own: Pools for this store alone, which then carry its operations; None if the shared ones do.
+        home: The client's own node. Its `members` have the addresses that operations go to.
         options: The system's options, and the client's `MongodbSession` as "session".
         deadline_s: How long a call may take.
 
@@ -71,11 +88,20 @@ class MongodbStore:
     collection = COLLECTION
 
     def __init__(
-        self, pools: Mapping[str, MongoClient[Any]], home: str, options: Mapping[str, Any], deadline_s: float
+        self,
+        shared: Pools,
+        own: Pools | None,
+        servers: sb.Members,
+        home: sb.Node,
+        options: Mapping[str, Any],
+        deadline_s: float,
     ) -> None:
-        self.served_by = home
-        self._pools = pools
-        self._home = home
+        self.served_by = home.name
+        self._shared = shared
+        self._pools = own or shared
+        self._servers = servers
+        self._home = home.name
+        self._members = home.members
         self._deadline_s = deadline_s
         self._pauses = sb.Pauses(options, deadline_s)
         self._session: MongodbSession = options["session"]
@@ -145,7 +171,9 @@ class MongodbStore:
         return results
 
     def close(self) -> None:
-        """The pools are shared, and stay open."""
+        """Close its own pools. The shared ones stay open."""
+        if self._pools is not self._shared:
+            self._pools.close()
 
     def _read(self, node: str, key: str, level: str) -> tuple[str | None, str]:
         # The server refuses a linearizable read in a causal session. It sees all earlier writes anyway.
@@ -160,8 +188,15 @@ class MongodbStore:
     def _visit(self, node: str, *, is_causal: bool) -> Iterator[ClientSession]:
         """Continue the client's session on a node, for one call."""
         self.served_by = node
-        with pymongo.timeout(self._deadline_s), self._session.resume(self._pools[node], is_causal=is_causal) as session:
-            yield session
+        pool = self._pools.get(self._members[node])
+        try:
+            with pymongo.timeout(self._deadline_s), self._session.resume(pool, is_causal=is_causal) as session:
+                yield session
+        except (errors.ConfigurationError, sb.Refused) as error:
+            # The driver would use such a connection for ever, although the member has long been serving.
+            if NO_SESSIONS in str(error) and any(server.is_readable for server in _list_servers(pool)):
+                self._pools.discard(pool)
+            raise
 
     def _find_primary(self) -> str:
         """Name a node that last said it takes writes.
@@ -171,14 +206,18 @@ class MongodbStore:
         Raises:
             Refused: There is none.
         """
-        for node in [self._home, *self._pools]:
-            servers = self._pools[node].topology_description.server_descriptions().values()
-            if any(server.is_writable for server in servers):
-                return node
+        for node in [self._servers[self._home], *self._servers.nodes]:
+            if any(server.is_writable for server in _list_servers(self._shared.get(node))):
+                return node.name
         raise sb.Refused("no node takes writes")
 
     def _get_collection(self, session: ClientSession) -> Collection[Any]:
         return session.client[self.database][self.collection]
+
+
+def _list_servers(pool: MongoClient[Any]) -> list[ServerDescription]:
+    """List what a pool has last heard from its node."""
+    return list(pool.topology_description.server_descriptions().values())
 
 
 def _build_update(text: str) -> dict[str, Any]:
@@ -201,7 +240,7 @@ def _run_step(documents: Collection[Any], session: ClientSession, f: str, key: s
 
 def _is_refusal(error: errors.PyMongoError) -> bool:
     """Whether the error of a single write says that it did not happen."""
-    if isinstance(error, errors.ServerSelectionTimeoutError):  # nothing was sent
+    if isinstance(error, errors.ServerSelectionTimeoutError) or NO_SESSIONS in str(error):  # nothing was sent
         return True
     if isinstance(error, errors.NotPrimaryError) and isinstance(error.details, Mapping):
         return error.details.get("code") == NOT_WRITABLE_PRIMARY

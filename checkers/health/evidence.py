@@ -646,11 +646,34 @@ def _need_hops(run: RecordedRun) -> Iterator[Gap]:
     if not _must_hop(run) or not np.any(run.served):
         return
     after_own_write, after_read = _count_hops(run.operations)
-    advice = "Let every node serve reads."
+    details = []
     if not after_own_write:
-        yield Gap("No session read its own write from a different node.", advice)
+        details.append("No session read its own write from a different node.")
     if not after_read:
-        yield Gap("No session read one key from two different nodes.", advice)
+        details.append("No session read one key from two different nodes.")
+    if details and _reads_in_one_place(run):
+        detail = "The clients read each key from the node that leads it, so replicas that lag were not tested."
+        yield Gap(detail, is_tolerated=True, caveat="no reads from replicas were tested")
+        return
+    for detail in details:
+        yield Gap(detail, "Let every node serve reads.")
+
+
+def _reads_in_one_place(run: RecordedRun) -> bool:
+    """Whether the user's clients read a key from its leader or its shard, whichever node they are told to ask.
+
+    Their sessions cannot hop, and neither can those of the application that they stand for.
+    """
+    options = run.plan.options
+    if not options.get("client"):
+        return False  # a product's own clients have an option for reads from replicas
+    if options.get("only_leader_answers"):
+        return True
+    operations = run.operations
+    events = run.history.events
+    rows = np.flatnonzero(run.served & ~run.final)
+    pairs = zip(operations.invoke[rows].tolist(), operations.completion[rows].tolist(), strict=True)
+    return any(events[invoke].node not in (None, events[completion].node) for invoke, completion in pairs)
 
 
 def _describe_hops(run: RecordedRun) -> str:

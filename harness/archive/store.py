@@ -42,6 +42,8 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.verdicts.result import Result
 
 T = TypeVar("T")
+NO_ACCESS_TO_LOGS: Final = "no-access-to-logs"
+"""An empty file in the folder of a node whose environment never has logs."""
 MISSING_LOG: Final = "missing.txt"
 """Takes the place of a node's log that could not be collected, and holds the reason."""
 BLIND_SPOTS_FILE: Final = "blind_spots.txt"

@@ -15,9 +15,9 @@ server's name, as TLS does, sees 127.0.0.1.
 from __future__ import annotations
 
 import asyncio
-import copy
 import socket
 import struct
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import Any, Final, Literal, Protocol
@@ -31,6 +31,7 @@ MESSAGE_BYTES_MAX: Final = 256 * 1024
 BACKLOG: Final = 1024
 POLL_S: Final = 0.05
 """How often the proxy asks whether a server that is down has returned."""
+RECENT_REQUESTS: Final = 50
 SUCCESSES_PER_REQUEST_MAX: Final = 10
 """If more operations succeed for each request that passes the proxy, the clients have found a way around it."""
 
@@ -70,23 +71,30 @@ class ClientProxy:
         cluster: The cluster as clients see it: its addresses are the proxy's.
         disturbances: The active faults. They add and remove themselves.
         connections: The open connections, oldest first.
-        called_nodes: The nodes to which a client has sent a request.
     """
 
     def __init__(self, cluster: Cluster) -> None:
-        self.cluster = copy.copy(cluster)
+        self.cluster = cluster
         self.disturbances: list[Disturbance] = []
         self.connections: list[Connection] = []
-        self.called_nodes: set[str] = set()
+        self._recently_called: deque[str] = deque(maxlen=RECENT_REQUESTS)
         self._request_count = 0
         self._success_count = 0
 
     @classmethod
     @asynccontextmanager
     async def open(cls, cluster: Cluster, members: Members) -> AsyncIterator[ClientProxy]:
-        """Listen for every port of the `members`, and make `cluster.for_clients()` lead there."""
-        proxy = cls(cluster)
+        """Listen, and make `cluster.for_clients()` lead to the proxy."""
+        async with cls.listen(cluster, members) as proxy:
+            cluster.proxy = proxy
+            yield proxy
+
+    @classmethod
+    @asynccontextmanager
+    async def listen(cls, cluster: Cluster, members: Members) -> AsyncIterator[ClientProxy]:
+        """Listen for every port of the `members`. Only those who use the proxy's own `cluster` pass it."""
         seen = Members((), formed=True, password=members.password, behind=members)
+        proxy = cls(_ProxiedCluster(cluster, seen))
         async with AsyncExitStack() as stack:
             for node in members.nodes:
                 ports = {}
@@ -95,10 +103,13 @@ class ClientProxy:
                     ports[name] = await stack.enter_async_context(listener.listening())
                 proxied: Any = _ProxiedNode(node, ports, seen)
                 seen.nodes += (proxied,)
-            # The cluster may be of any class, so its copy gets instance attributes, which hide those of the class.
-            vars(proxy.cluster).update(members=seen, address=lambda node: (LOOPBACK, seen[node].ports["client"]))
-            cluster.proxy = proxy
             yield proxy
+
+    @property
+    def called_nodes(self) -> set[str]:
+        """The nodes that clients call now: not a former primary, nor a standby that they have tried and left."""
+        recent = set(self._recently_called)
+        return recent.intersection(connection.node for connection in self.connections) or recent
 
     def on_event(self, op: Op) -> None:
         """Follow the history, to notice operations that do not pass the proxy."""
@@ -123,7 +134,7 @@ class ClientProxy:
             while message := await source.read(MESSAGE_BYTES_MAX):
                 if direction == "request":
                     self._request_count += 1
-                    self.called_nodes.add(connection.node)
+                    self._recently_called.append(connection.node)
                 for disturbance in list(self.disturbances):
                     if not connection.is_broken:
                         await disturbance.on_message(connection, direction)
@@ -210,6 +221,20 @@ class _Listener:
         finally:
             proxy.connections.remove(connection)
             to_server.close()
+
+
+class _ProxiedCluster(Cluster):
+    """What clients need to know of a cluster, with the proxy's addresses."""
+
+    def __init__(self, cluster: Cluster, members: Members) -> None:
+        self.nodes = cluster.nodes
+        self.uncalled = cluster.uncalled
+        self.aliases = cluster.aliases
+        self.key_prefix = cluster.key_prefix
+        self.members: Members = members
+
+    def address(self, node: str) -> tuple[str, int]:
+        return LOOPBACK, self.members[node].ports["client"]
 
 
 class _ProxiedNode:

@@ -23,7 +23,7 @@ from splitbrain.harness.history.circumstances import LEASE_HOLDER, OLD_LEADER
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.interfaces.protocols import Cut
 from splitbrain.harness.plan.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault, split_target
+from splitbrain.harness.plan.script import THERE, PlannedFault, split_target
 from splitbrain.harness.randomness.streams import Random
 
 
@@ -76,8 +76,14 @@ def expand_service(name: str, plan: Plan) -> list[str]:
 
 
 def aim_at_nodes(fault: PlannedFault, plan: Plan) -> PlannedFault:
-    """Return the fault with nodes in place of the services that its target and its cuts name."""
+    """Return the fault with nodes in place of the services that its target, its trigger and its cuts name.
+
+    Raises:
+        PlanError: Its trigger names a service that does not exist, or has several nodes.
+    """
     fault = replace(fault, target=_expand_target(fault.target, plan))
+    if plan.services and fault.after is not None and fault.after.node not in ("", "leader"):
+        fault = replace(fault, after=replace(fault.after, node=_find_trigger_node(fault.after.node, plan)))
     if not fault.cuts:
         return fault
     cuts: list[Cut] = []
@@ -87,7 +93,7 @@ def aim_at_nodes(fault: PlannedFault, plan: Plan) -> PlannedFault:
 
 
 def with_nodes_for_services(plan: Plan) -> Plan:
-    """Return the plan with nodes in place of the services that its targets and its cuts name."""
+    """Return the plan with nodes in place of the services that its targets, triggers and cuts name."""
     if not plan.services:
         return plan
     plan = replace(plan, target=_expand_target(plan.target, plan))
@@ -99,9 +105,26 @@ def with_nodes_for_services(plan: Plan) -> Plan:
     return plan
 
 
+def _find_trigger_node(name: str, plan: Plan) -> str:
+    nodes = expand_service(name, plan)
+    if len(nodes) > 1:
+        raise PlanError(f"A trigger waits at one node, but {name} has several: name one of {', '.join(nodes)}.")
+    if nodes[0] not in plan.node_names():
+        raise PlanError(f"A trigger's node {name!r} is no node or service.{suggest_name(name, _list_names(plan))}")
+    return nodes[0]
+
+
+def _list_names(plan: Plan) -> set[str]:
+    return {*plan.node_names(), *(service.name for service in plan.find_services().values())}
+
+
 def _expand_target(target: str, plan: Plan) -> str:
     names, program = split_target(target)
     nodes = ",".join(node for name in names.split(",") for node in expand_service(name, plan))
+    for name in nodes.split(",") if plan.services else ():
+        if name not in (*NAMED, THERE, "") and not _names_one_node(name, plan.node_names()):
+            advice = suggest_name(name, [*NAMED, *_list_names(plan)])
+            raise PlanError(f"Target {target!r}: there is no service, node or group {name!r}.{advice}")
     if nodes == names:
         return target
     return f"{nodes}:{program}" if program else nodes

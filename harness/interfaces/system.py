@@ -139,6 +139,7 @@ class System:
         requested_version: What the user wrote after "@"; "" if nothing, or a folder.
         own_build: The folder that the user wrote after "@", if any. `search_path` and `executables` then lead there, so
             only a product that starts from jars has to look at this.
+        given_clients: The clients that `--client` has put in the place of its own; None if there are none.
     """
 
     name: str = ""
@@ -177,6 +178,7 @@ class System:
     defaults: Mapping[str, Any] = EMPTY
     requested_version: str = ""
     own_build: OwnBuild | None = None
+    given_clients: GivenClients | None = None
 
     # ── what a system implements ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -254,9 +256,6 @@ class System:
         """
         return False
 
-    async def check_clients(self, cluster: Cluster, options: Mapping[str, Any]) -> None:
-        """Raise `PlanError` if the user's clients break the rules. Called once, just before the history begins."""
-
     async def close_clients(self) -> None:
         """Stop whatever closed clients have left running. Called once, after the last operation."""
 
@@ -273,28 +272,32 @@ class System:
         return self._overrides("start")
 
     def can_read_replicas(self) -> bool:
-        """Whether it has `read_replica`."""
-        return self._overrides("read_replica")
+        """Whether it has `read_replica`. That does not know where the clients of `--client` keep their keys."""
+        return self.given_clients is None and self._overrides("read_replica")
 
     def can_digest_replicas(self) -> bool:
-        """Whether it has `digest_replica`."""
-        return self._overrides("digest_replica")
+        """Whether it has `digest_replica`, and its own clients."""
+        return self.given_clients is None and self._overrides("digest_replica")
 
     def can_make_leaders(self) -> bool:
-        """Whether it has `make_leader`."""
-        return self._overrides("make_leader")
+        """Whether it has `make_leader`, and its own clients."""
+        return self.given_clients is None and self._overrides("make_leader")
+
+    def find_clients(self) -> Clients:
+        """Return the clients through which a run uses it: those of `--client`, or else its own."""
+        return self.given_clients or Clients(self)
 
     def find_operations(self) -> frozenset[str] | None:
         """Return the `f` values that its clients understand; None if they are programs that have not said so."""
-        return self.operations
+        return self.operations if self.given_clients is None else self.given_clients.find_operations()
 
     def find_value_bytes_max(self) -> int:
-        """Return `value_bytes_max`, or the limit that its client programs have named."""
-        return self.value_bytes_max
+        """Return `value_bytes_max`, or the limit of the clients of `--client`."""
+        return self.value_bytes_max if self.given_clients is None else self.given_clients.find_value_bytes_max()
 
     def are_nodes_assumed(self) -> bool:
-        """Whether its clients are programs that have never said which node answered."""
-        return False
+        """Whether the clients of `--client` cannot tell which node answered."""
+        return self.given_clients is not None and self.given_clients.are_nodes_assumed()
 
     def find_faulty_port(self, name: str = "") -> int:
         """Return the port that the fault `port` cuts: the one of this name, else "peer" if there is one, else "client".
@@ -350,6 +353,12 @@ class System:
             return self
         changed = copy.copy(self)
         changed.lifecycle = lifecycle
+        return changed
+
+    def with_clients(self, clients: GivenClients) -> Self:
+        """Return a copy that has these clients in the place of its own. It still starts the servers."""
+        changed = copy.copy(self)
+        changed.given_clients = clients
         return changed
 
     def recipe(self) -> Recipe | None:
@@ -604,6 +613,56 @@ class System:
                     f"The servers are {self.name} {text}, not {self.requested_version}: leave out"
                     f" @{self.requested_version}, or provide that version."
                 )
+
+
+class Clients:
+    """The steps of a run that depend on whose clients it has. This class leaves them all to the system."""
+
+    def __init__(self, system: System) -> None:
+        self.system = system
+
+    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
+        """Return once the clients can be served. Raises `SetupError`, as `System.wait_ready` does."""
+        await self.system.wait_ready(cluster, options, timeout_s)
+
+    async def check(self, cluster: Cluster, options: Mapping[str, Any]) -> None:
+        """Raise `PlanError` if the clients break the rules. Called once, just before the history begins."""
+
+    def open(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
+        """Create the client of one process, as `System.client` does."""
+        return self.system.client(cluster, home, options, seed)
+
+    async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
+        """Ask the nodes which of them lead."""
+        return await self.system.cluster_status(cluster)
+
+    async def leader(self, cluster: Cluster) -> str | None:
+        """Return the node that leads; None if there is none."""
+        return await self.system.leader(cluster)
+
+    async def close(self) -> None:
+        """Stop whatever closed clients have left running. Called once, after the last operation."""
+        await self.system.close_clients()
+
+
+class GivenClients(Clients):
+    """The clients that a user names with `--client`. `System` asks them what it would know of its own."""
+
+    def find_operations(self) -> frozenset[str] | None:
+        """Return the `f` values that they understand; None if that is not known yet."""
+        raise NotImplementedError
+
+    def find_value_bytes_max(self) -> int:
+        """Return the longest text that they take as a value."""
+        raise NotImplementedError
+
+    def are_nodes_assumed(self) -> bool:
+        """Whether they cannot tell which node answered."""
+        raise NotImplementedError
+
+    def find_level(self, options: Mapping[str, Any]) -> str:
+        """Return the isolation level that their transactions ask for; "" for the strongest, or if that is unknown."""
+        return ""
 
 
 async def _find_silent_nodes(nodes: Sequence[Node]) -> str:

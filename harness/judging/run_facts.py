@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.health.exits import find_allowed_exits, find_damaged_nodes
 from splitbrain.checkers.health.log_pattern import PATTERN, LogPattern
-from splitbrain.harness.archive.store import MISSING_LOG, Run
+from splitbrain.harness.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, Run
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
@@ -114,7 +114,8 @@ def find_log_checkers(run: Run, plan: Plan, system: System, history: History) ->
     for node in plan.node_names():
         files_by_node[node] = {path.name for path in (folder / node).glob("*")}
     unread = [node for node, files in files_by_node.items() if not files or MISSING_LOG in files]
-    if len(unread) == len(files_by_node) or plan.has_roles:  # with roles, only what clients saw is judged
+    has_logs = any(files != {NO_ACCESS_TO_LOGS} for node, files in files_by_node.items() if node not in unread)
+    if not has_logs or plan.has_roles:  # with roles, only what clients saw is judged
         return [], unread
 
     lifecycle = system.lifecycle

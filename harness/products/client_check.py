@@ -16,7 +16,6 @@ nor make it happen twice.
 from __future__ import annotations
 
 import asyncio
-import copy
 import json
 import re
 import secrets
@@ -223,7 +222,7 @@ class ClientCheck:
         if len(example.exchanges) != 2:
             return None
         addresses = {node: self._cluster.address(node) for node in self._cluster.called}
-        async with ClientProxy.open(copy.copy(self._cluster), members_at(addresses, {})) as proxy:
+        async with ClientProxy.listen(self._cluster, members_at(addresses, {})) as proxy:
             # Resets cost no time, so they find out which of the answers is the write's.
             for spared in range(HANDSHAKE_MAX):
                 result = await self._write_through(proxy, example, spared, is_silent=False)

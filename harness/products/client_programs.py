@@ -10,12 +10,10 @@ program serves its worker; there are at most `PROGRAMS_PER_WORKER` times as many
 from __future__ import annotations
 
 import asyncio
-import copy
 import itertools
 import re
 from collections import Counter
 from collections.abc import Coroutine, Mapping, Sequence
-from functools import partial
 from typing import Any, Final, Protocol
 
 from splitbrain.harness.base.errors import PlanError, SetupError
@@ -24,7 +22,7 @@ from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Cluster, Option
-from splitbrain.harness.interfaces.system import VALUE_BYTES_MAX, System
+from splitbrain.harness.interfaces.system import VALUE_BYTES_MAX, GivenClients, System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.choices import insert_values
 from splitbrain.harness.products.client_check import ClientCheck
@@ -440,35 +438,42 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
     """
     if environment_traits(plan.on).is_simulated:
         raise PlanError("A client program needs real time, so it cannot run in the simulation: add --on local.")
-    programs = ClientPrograms(plan, workload)
-    changed = copy.copy(system)
-
-    async def wait_ready(cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
-        await system.wait_ready(cluster, options, timeout_s)
-        await programs.prepare(cluster.for_clients(), options)
-
-    def client(cluster: Cluster, home: str, options: Mapping[str, Any], _seed: int) -> ProgramClient:
-        return ProgramClient(programs, cluster, home, options)
-
-    async def close_clients() -> None:
-        await programs.close()
-        await system.close_clients()
-
-    # The system may be of any class, so the copy gets instance attributes, which hide the class attributes.
-    vars(changed).update(
-        operations=workload.operations,
-        follows_node=True,
-        compares_by_reading=False,
-        reads_ranges=True,
-        client=client,
-        wait_ready=wait_ready,
-        check_clients=partial(check_program, programs, plan, workload),
-        close_clients=close_clients,
-        can_read_replicas=lambda: False,  # only the programs know where they keep a key
-        can_digest_replicas=lambda: False,
-        can_make_leaders=lambda: False,
-        find_operations=lambda: programs.offered,
-        find_value_bytes_max=lambda: programs.value_bytes_max,
-        are_nodes_assumed=lambda: not programs.has_named_a_node,
-    )
+    changed = system.with_clients(_GivenPrograms(system, plan, workload))
+    changed.operations = workload.operations
+    changed.follows_node = True
+    changed.compares_by_reading = False
+    changed.reads_ranges = True
     return changed
+
+
+class _GivenPrograms(GivenClients):
+    """Client programs, in the place of a system's own clients."""
+
+    def __init__(self, system: System, plan: Plan, workload: NamesOperations) -> None:
+        super().__init__(system)
+        self._plan = plan
+        self._workload = workload
+        self._programs = ClientPrograms(plan, workload)
+
+    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
+        await super().wait_ready(cluster, options, timeout_s)
+        await self._programs.prepare(cluster.for_clients(), options)
+
+    async def check(self, cluster: Cluster, options: Mapping[str, Any]) -> None:
+        await check_program(self._programs, self._plan, self._workload, cluster, options)
+
+    def open(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> ProgramClient:
+        return ProgramClient(self._programs, cluster, home, options)
+
+    async def close(self) -> None:
+        await self._programs.close()
+        await super().close()
+
+    def find_operations(self) -> frozenset[str] | None:
+        return self._programs.offered
+
+    def find_value_bytes_max(self) -> int:
+        return self._programs.value_bytes_max
+
+    def are_nodes_assumed(self) -> bool:
+        return not self._programs.has_named_a_node

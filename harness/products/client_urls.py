@@ -12,7 +12,6 @@ in there, and removes it at the end.
 from __future__ import annotations
 
 import asyncio
-import copy
 import logging
 import os
 import re
@@ -29,8 +28,8 @@ from splitbrain.harness.base.errors import PlanError, SetupError, suggest_name
 from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.interfaces.protocols import Client, Cluster
+from splitbrain.harness.interfaces.system import GivenClients, System
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.choices import insert_values
 from splitbrain.harness.products.client_programs import CLIENT, format_address
@@ -54,20 +53,6 @@ RETRY_S: Final = 0.2
 REMOVE_S: Final = 15.0
 CALL_S: Final = 5.0
 """The timeout of one request while a run's data is created or removed."""
-COPIED: Final = (
-    "operations",
-    "value_bytes_max",
-    "follows_node",
-    "compares_by_reading",
-    "reads_ranges",
-    "keeps_runs_apart",
-    "why_no_proxy",
-    "client",
-    "find_operations",
-    "find_value_bytes_max",
-    "are_nodes_assumed",
-)
-"""The attributes of a system that describe its clients."""
 
 
 @dataclass(frozen=True)
@@ -353,36 +338,68 @@ def with_url_clients(system: System, clients: UrlClients, plan: Plan) -> System:
     if environment_traits(plan.on).is_simulated:
         raise PlanError("A URL needs real servers, so it cannot be used in the simulation: add --on local.")
     clients.check_plan(plan)
-    names_hosts = any(host != "{host}" for host, _ in clients.url.hosts)
-    outlives_run = environment_traits(plan.on).attaches or system.may_hold_old_data or names_hosts
-
-    async def wait_ready(cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
-        deadline_s = asyncio.get_running_loop().time() + timeout_s - CALL_S
-        await system.wait_ready(cluster, options, timeout_s)
-        if clients.servers is None:
-            await clients.begin_run(cluster, options, deadline_s)
-        else:
-            await clients.wait_until_served(cluster, deadline_s)
-
-    async def close_clients() -> None:
-        await clients.end_run(removes=outlives_run)
-        await system.close_clients()
-
-    async def cluster_status(cluster: Cluster) -> ClusterStatus:
-        status = await system.cluster_status(cluster)
-        return status if status.is_known else await clients.ask_for_leaders(cluster)
-
-    # The system may be of any class, so the copy gets instance attributes, which hide the class attributes.
-    changed = copy.copy(system)
-    vars(changed).update({name: getattr(clients, name) for name in COPIED})
-    vars(changed).update(
-        only_leader_answers=system.only_leader_answers or clients.only_leader_answers,
-        wait_ready=wait_ready,
-        close_clients=close_clients,
-        can_read_replicas=lambda: False,  # the servers may be shards, so audits read as clients do
-        can_digest_replicas=lambda: False,
-        can_make_leaders=lambda: False,
-    )
-    if clients.tells_roles and not plan.has_roles:  # a service that clients call knows nothing of the others' roles
-        vars(changed).update(cluster_status=cluster_status, has_shards=True)
+    given = _GivenUrl(system, clients, plan)
+    changed = system.with_clients(given)
+    changed.operations = clients.operations
+    changed.value_bytes_max = clients.value_bytes_max
+    changed.follows_node = clients.follows_node
+    changed.compares_by_reading = clients.compares_by_reading
+    changed.reads_ranges = clients.reads_ranges
+    changed.keeps_runs_apart = clients.keeps_runs_apart
+    changed.why_no_proxy = clients.why_no_proxy
+    changed.only_leader_answers = system.only_leader_answers or clients.only_leader_answers
+    changed.has_shards = system.has_shards or given.asks_for_roles
     return changed
+
+
+class _GivenUrl(GivenClients):
+    """The clients of a URL, in the place of a system's own.
+
+    Attributes:
+        asks_for_roles: Whether they ask the nodes who leads, if the system cannot say.
+    """
+
+    def __init__(self, system: System, clients: UrlClients, plan: Plan) -> None:
+        super().__init__(system)
+        self._clients = clients
+        names_hosts = any(host != "{host}" for host, _ in clients.url.hosts)
+        self._data_outlives_run = environment_traits(plan.on).attaches or system.may_hold_old_data or names_hosts
+        # A service that clients call knows nothing of the others' roles.
+        self.asks_for_roles = clients.tells_roles and not plan.has_roles
+
+    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
+        deadline_s = asyncio.get_running_loop().time() + timeout_s - CALL_S
+        await super().wait_ready(cluster, options, timeout_s)
+        if self._clients.servers is None:
+            await self._clients.begin_run(cluster, options, deadline_s)
+        else:
+            await self._clients.wait_until_served(cluster, deadline_s)
+
+    def open(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
+        return self._clients.client(cluster, home, options, seed)
+
+    async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
+        status = await super().cluster_status(cluster)
+        if status.is_known or not self.asks_for_roles:
+            return status
+        return await self._clients.ask_for_leaders(cluster)
+
+    async def leader(self, cluster: Cluster) -> str | None:
+        status = await self.cluster_status(cluster)
+        return status.leader
+
+    async def close(self) -> None:
+        await self._clients.end_run(removes=self._data_outlives_run)
+        await super().close()
+
+    def find_operations(self) -> frozenset[str] | None:
+        return self._clients.find_operations()
+
+    def find_value_bytes_max(self) -> int:
+        return self._clients.find_value_bytes_max()
+
+    def are_nodes_assumed(self) -> bool:
+        return self._clients.are_nodes_assumed()
+
+    def find_level(self, options: Mapping[str, Any]) -> str:
+        return self._clients.find_level(options)

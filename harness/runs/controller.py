@@ -229,7 +229,7 @@ class Controller:
                 with _reporting_full_disk(cluster):
                     await self._test_cluster(cluster, streams, stop)
             finally:
-                await self.system.close_clients()
+                await self.system.find_clients().close()
                 await self._collect_logs(cluster)
                 self._enter_phase("tear down")
 
@@ -252,7 +252,7 @@ class Controller:
             servers.write(self.run)
             return
 
-        await self.system.check_clients(cluster, self.settings)
+        await self.system.find_clients().check(cluster, self.settings)
         why_no_clocks = await self._skip_unreachable_clocks(cluster)
         if why_no_clocks:
             script = self._build_fault_script(Streams(self.plan.seed))  # the plan has changed
@@ -268,7 +268,7 @@ class Controller:
         )
         first_leader = None
         if _has_triggers(faults):
-            first_leader = await self.system.leader(cluster)
+            first_leader = await self.system.find_clients().leader(cluster)
 
         # The history begins here.
         recorder = self._open_history(holders, stop)
@@ -348,7 +348,7 @@ class Controller:
         deadline_s = loop.time() + limit.seconds
         try:
             async with _deadline("set up", limit.seconds + READY_GRACE_S):
-                await self.system.wait_ready(cluster, self.settings, limit.seconds)
+                await self.system.find_clients().wait_ready(cluster, self.settings, limit.seconds)
         except SetupError as error:
             if loop.time() < deadline_s or environment_traits(self.plan.on).attaches:
                 raise
@@ -564,7 +564,7 @@ class Controller:
 
         async def poll_leader() -> None:
             while True:
-                triggers.note_leader(await self.system.leader(cluster))
+                triggers.note_leader(await self.system.find_clients().leader(cluster))
                 await asyncio.sleep(POLL_S)
 
         def find_leader() -> str | None:
@@ -677,7 +677,7 @@ class Controller:
                 if self._is_real:
                     await parts.servers.wait_ready(self.settings, self._recover_s)
                 else:  # another task would change the order of a simulation's events
-                    await self.system.wait_ready(cluster, self.settings, self._recover_s)
+                    await self.system.find_clients().wait_ready(cluster, self.settings, self._recover_s)
         except (InfrastructureError, OSError, TimeoutError) as error:
             reason = str(error) or f"it did not say why within {self._recover_s:g} s"
             reason = reason.rstrip(".") + "."
@@ -825,7 +825,7 @@ class Controller:
         """
         options = self.settings | {"deadline_s": timeout_s or self.plan.op_timeout_s, "hops": hops}
         seed = streams.stream(f"client/{process}").getrandbits(32)
-        client = self.system.client(cluster.for_clients(), home, options, seed)
+        client = self.system.find_clients().open(cluster.for_clients(), home, options, seed)
         workload = self.workload.without(self._find_unsupported_operations())
         client = workload.wrap_client(client, self.plan, self.system.find_value_bytes_max())
         prefix = self._choose_key_prefix(cluster)

@@ -26,6 +26,7 @@ from splitbrain.harness.verdicts.guarantees import (
     LEVELS,
     OF_OBJECTS,
     OF_SESSIONS,
+    OF_SNAPSHOTS,
     STRICT,
     TRANSACTIONS,
     describe_unknown,
@@ -93,8 +94,8 @@ def judges_sessions(test: ResolvedTest) -> bool:
 def find_promised(test: ResolvedTest, faults: Collection[str] | None = None) -> frozenset[str]:
     """Return the guarantees that a test judges, except those that its settings give up under these faults.
 
-    A system that declares nothing gives up nothing, except under a fault that voids all promises. If the set is empty,
-    the test can only find a crash or corruption.
+    A system that declares nothing gives up nothing, except under a fault that voids all promises, and what its clients
+    do not ask for. If the set is empty, the test can only find a crash or corruption.
 
     Args:
         faults: Kinds of faults; None for the plan's faults.
@@ -106,7 +107,7 @@ def find_promised(test: ResolvedTest, faults: Collection[str] | None = None) -> 
     judged = find_judged(test)
     promises = promises_of(test.plan, test.system)
     if promises is None:
-        return judged
+        return judged if _asks_for_snapshots(test) else judged - OF_SNAPSHOTS
     names = promises.match_faults({kind: find_facts(kind) for kind in kinds})
     promised = set()
     for name in judged:
@@ -117,6 +118,17 @@ def find_promised(test: ResolvedTest, faults: Collection[str] | None = None) -> 
         if explanation is None or explanation.promised:
             promised.add(name)
     return frozenset(promised)
+
+
+def _asks_for_snapshots(test: ResolvedTest) -> bool:
+    """Whether the transactions of `--client` ask for snapshot isolation or more, as far as that is known."""
+    clients = test.system.given_clients
+    if clients is None:
+        return True
+    asked = level_of(clients.find_level(unprefix_options(test.plan.options, test.system.name))) or STRICT
+    snapshots = level_of("snapshot-isolation")
+    assert snapshots is not None
+    return asked.implies(snapshots)
 
 
 def uses_data_folder(plan: Plan) -> bool:

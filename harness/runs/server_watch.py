@@ -114,7 +114,7 @@ class ServerWatch:
 
     async def wait_ready(self, options: Mapping[str, Any], timeout_s: float) -> None:
         """Like `System.wait_ready`, but also raise SetupError as soon as a server exits at every restart."""
-        waiting = asyncio.create_task(self._system.wait_ready(self._cluster, options, timeout_s))
+        waiting = asyncio.create_task(self._system.find_clients().wait_ready(self._cluster, options, timeout_s))
         try:
             while not waiting.done():
                 if restarting := sorted(filter(self._keeps_exiting, self.dead)):
@@ -156,7 +156,7 @@ class ServerWatch:
 
     async def cluster_status(self) -> ClusterStatus:
         """Ask the system who leads, and note the answer."""
-        cluster_status = await self._system.cluster_status(self._cluster)
+        cluster_status = await self._system.find_clients().cluster_status(self._cluster)
         previous_leader = self._leaders[-1] if self._leaders else None
         if cluster_status.leader is not None and cluster_status.leader != previous_leader:
             self._leaders.append(cluster_status.leader)

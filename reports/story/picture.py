@@ -27,6 +27,7 @@ from splitbrain.reports.story.structure import NodeFault, NodeRow, Story, StoryO
 from splitbrain.reports.text import format_pause
 
 NAME_WIDTH_MAX: Final = 8
+SERVICE_WIDTH_MAX: Final = 16
 NAME_PADDING: Final = 3
 """One blank before the name of a row, and two after it."""
 NODES_MAX: Final = 3
@@ -232,7 +233,7 @@ def draw_story(story: Story, width: int, signs: Signs = UNICODE) -> list[Text]:
     timed = is_timed(story)
     nodes = _choose_nodes(story)
     clients = _choose_clients(story)
-    name_width = _fit_name_width([*(row.node for row in nodes), *clients, *_list_fault_names(nodes)])
+    name_width = _fit_name_width(nodes, [*clients, *_list_fault_names(nodes)])
     axis = Axis.of(axis.times, width - name_width - NAME_PADDING)
 
     node_rows = [_draw_node(row, axis, signs) for row in nodes]
@@ -250,7 +251,7 @@ def draw_run(story: Story, end_ns: int, width: int, signs: Signs = UNICODE) -> l
     nodes = [row for row in story.nodes if row.roles and (row.troubles or _has_led(row))][:RUN_NODES_MAX]
     if not nodes or end_ns <= 0:
         return []
-    name_width = _fit_name_width([*(row.node for row in nodes), *_list_fault_names(hit_nodes)])
+    name_width = _fit_name_width(nodes, _list_fault_names(hit_nodes))
     columns = width - name_width - NAME_PADDING
     axis = Axis(times=(0, end_ns), columns=(0, columns - 1))
 
@@ -266,6 +267,7 @@ def draw_run(story: Story, end_ns: int, width: int, signs: Signs = UNICODE) -> l
 
 def draw_window(nodes: Sequence[NodeRow], axis: Axis, name_width: int) -> list[Text]:
     """Draw nodes and their faults between the two ends of an axis, for `splitbrain show`."""
+    nodes = [msgspec.structs.replace(row, service="") for row in nodes]  # the names have a fixed width there
     rows = [_draw_node(row, axis, UNICODE) for row in nodes] + _draw_faults(nodes, axis, UNICODE)
     return [row.render(name_width, UNICODE) for row in rows]
 
@@ -274,9 +276,15 @@ def _has_led(row: NodeRow) -> bool:
     return any(role.state != "follower" for role in row.roles)
 
 
-def _fit_name_width(names: Sequence[str]) -> int:
-    longest = max(len(name) for name in ["time", *names])
-    return min(NAME_WIDTH_MAX, longest)
+def _name_node_row(row: NodeRow) -> str:
+    """Name the service before the node, which tells its replicas apart."""
+    return f"{row.service[:SERVICE_WIDTH_MAX]} {row.node}" if row.service else row.node
+
+
+def _fit_name_width(nodes: Sequence[NodeRow], other_names: Sequence[str]) -> int:
+    longest = max(len(name) for name in ["time", *other_names, *(row.node for row in nodes)])
+    service_widths = [len(_name_node_row(row)) for row in nodes if row.service]
+    return max([min(NAME_WIDTH_MAX, longest), *service_widths])
 
 
 def _list_fault_names(nodes: Sequence[NodeRow]) -> list[str]:
@@ -311,7 +319,7 @@ def _draw_ruler(story: Story, axis: Axis, signs: Signs, timed: bool) -> _TextRow
 
 def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _TextRow:
     """Draw a node's roles, its downtime and its deletions."""
-    line = _TextRow(row.node, axis.width)
+    line = _TextRow(_name_node_row(row), axis.width)
     first_ns = axis.times[0]
     last_ns = axis.times[-1]
     for role in row.roles:

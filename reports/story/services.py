@@ -7,30 +7,21 @@ Limits: splitbrain does not see what an application sends to its database, so th
 
 from __future__ import annotations
 
-import re
-from collections import Counter
-from typing import Final
-
 from msgspec.structs import replace
 
 from splitbrain.reports.story.relations import Relations
 from splitbrain.reports.story.structure import Story
-
-NODE: Final = re.compile(r"\bn\d+\b")
+from splitbrain.reports.text import name_services
 
 
 def with_services(story: Story, relations: Relations) -> Story:
     """Return the story with services in place of nodes, and with advice; unchanged if services have no roles."""
-    sizes = Counter(row.service for row in story.nodes)
-    names = {}
-    for row in story.nodes:
-        if row.service:
-            names[row.node] = row.service if sizes[row.service] == 1 else f"{row.service} {row.node}"
-    if not names:
+    services = {row.node: row.service for row in story.nodes if row.service}
+    if not services:
         return story
 
     def rename(text: str) -> str:
-        return NODE.sub(lambda match: names.get(match[0], match[0]), text)
+        return name_services(text, services)
 
     advice = _advise(relations) if relations.nodes_behind else ""
     return replace(

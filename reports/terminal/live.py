@@ -42,6 +42,7 @@ from splitbrain.reports.text import (
     TITLE_LIMIT,
     WORD_LIMIT,
     format_duration,
+    name_services,
     sanitize,
 )
 
@@ -112,6 +113,7 @@ class LivePanel:
         console: Console | None = None,
     ) -> None:
         self._plan = plan
+        self._services = {node: sanitize(service.name, WORD_LIMIT) for node, service in plan.find_services().items()}
         self._now_ns = now_ns
         self._quiet = quiet
         self._header = tuple(sanitize(line, TEXT_LIMIT) for line in header)
@@ -263,7 +265,7 @@ class LivePanel:
             kind = sanitize(kind, WORD_LIMIT)
             nodes = tuple(map(str, value.get("nodes") or ()))
             where = value.get("detail") or " ".join(nodes)
-            text = f"{kind} {sanitize(str(where), NAME_LIMIT)}".strip()
+            text = f"{kind} {sanitize(name_services(str(where), self._services), NAME_LIMIT)}".strip()
             window = _TrackedFault(text=text, kind=kind, nodes=nodes, start_ns=op.time or 0)
             self.faults = self.faults | {fault_id: text}
             self._windows = self._windows | {fault_id: window}
@@ -422,7 +424,7 @@ class LivePanel:
         """Draw a row for each node, with its fault and its last log line. Many nodes share one row, without logs."""
         active = [window for window in self._windows.values() if window.stop_ns is None]
         fault_kinds = {node: window.kind for window in active for node in window.nodes}
-        rows = {node: _one_line(f"{node} ") for node in self._plan.node_names()}
+        rows = {node: _one_line(f"{name_services(node, self._services)} ") for node in self._plan.node_names()}
         for node, row in rows.items():
             if node in fault_kinds:
                 row.append(fault_kinds[node], "yellow")
@@ -430,8 +432,9 @@ class LivePanel:
                 row.append("up", "dim")
         if len(rows) > _NODE_ROWS_MAX:
             return [_one_line("   ").join(rows.values())]
+        log_column = _LOG_COLUMN + max(map(len, self._services.values()), default=0)
         for node, row in rows.items():
-            padding = " " * max(1, _LOG_COLUMN - len(row))
+            padding = " " * max(1, log_column - len(row))
             row.append(padding + self._log_lines.get(node, ""), "dim")
         return list(rows.values())
 

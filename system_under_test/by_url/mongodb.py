@@ -19,7 +19,7 @@ from splitbrain.harness import products as sb
 from splitbrain.harness.interfaces.system import STATUS_S
 from splitbrain.harness.products.client_urls import CALL_S, UrlClients
 from splitbrain.harness.products.sql import READ_OPTION
-from splitbrain.system_under_test.mongodb import CAUSAL_SESSIONS, CLIENT, READ_CONCERN, WRITE_CONCERN, Mongodb
+from splitbrain.system_under_test.mongodb import CAUSAL_SESSIONS, READ_CONCERN, WRITE_CONCERN, Mongodb
 from splitbrain.system_under_test.mongodb_client import DATABASE, MongodbStore
 
 IGNORED_PARAMETERS = ("retrywrites", "retryreads", "directconnection", "w", "readpreference", "readconcernlevel")
@@ -59,7 +59,7 @@ class MongodbByUrl(UrlClients, Mongodb):
 
     def status(self, node: sb.Node) -> sb.Status:
         with pymongo.timeout(STATUS_S):
-            hello = self._drivers.get(node, CLIENT).admin.command("hello")
+            hello = self._client_pools.get(node).admin.command("hello")
         return sb.Status(leads=hello["isWritablePrimary"])
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> MongodbStore:
@@ -70,13 +70,16 @@ class MongodbByUrl(UrlClients, Mongodb):
         store.collection = node.members.name
         return store
 
+    def find_servers(self, members: sb.Members) -> sb.Members:
+        return members if self.servers is None else self.members_of(self.servers)
+
     def remove(self, cluster: sb.Members) -> None:
         with pymongo.timeout(CALL_S):
             self._find_primary(cluster)[self.url.path or DATABASE].drop_collection(cluster.name)
 
     def _find_primary(self, cluster: sb.Members) -> MongoClient[Any]:
         """Return the pool of a node that takes writes. Raises OSError if there is none."""
-        pools = [self._drivers.get(node, CLIENT) for node in cluster.nodes]
+        pools = [self._client_pools.get(node) for node in cluster.nodes]
         for pool in pools:
             if pool.admin.command("hello")["isWritablePrimary"]:
                 return pool

@@ -12,16 +12,18 @@ Limits: without a route to the containers, clients use tunnels, and cannot follo
 from __future__ import annotations
 
 import asyncio
+import fcntl
 import os
 import shlex
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, BinaryIO, Final
 
+import yaml
 from docker import DockerClient
 
-from splitbrain.harness.base.errors import InfrastructureError, UsageError
+from splitbrain.harness.base.errors import InfrastructureError, PlanError, UsageError
 from splitbrain.harness.environments.compose.containers import (
     ComposeCluster,
     HelperNet,
@@ -51,6 +53,7 @@ OPTIONS: Final = (
     Option("call", "", "compose: the services that clients call, as app or app:8080; empty: all", is_implicit=True),
     Option("hit", "", "compose: the services that faults aim at; empty: all", is_implicit=True),
 )
+LOCK_POLL_S: Final = 0.1
 
 
 class ComposeEnvironment(Environment):
@@ -72,11 +75,8 @@ class ComposeEnvironment(Environment):
         with connect() as client:
             entries = find_containers(client, options)
             paused = find_containers(client, options, status="paused")
-            helpers = client.api.containers(filters={"label": RUN_LABEL})
-        networks = {f"container:{entry['Id']}" for entry in [*entries, *paused]}
-        for helper in helpers:
-            if helper["HostConfig"]["NetworkMode"] in networks:
-                return f"the run {helper['Labels'][RUN_LABEL]} is testing these containers; wait until it ends"
+            if other_run := _describe_other_run(client, options):
+                return other_run
         if paused:
             command = shlex.join(["docker", "unpause", *(entry["Names"][0].lstrip("/") for entry in paused)])
             return f"some containers are paused, perhaps by a run that was killed; resume them with `{command}`"
@@ -88,8 +88,7 @@ class ComposeEnvironment(Environment):
             command = shlex.join(["docker", "compose", "-f", str(_find_file(options)), "up", "-d", *to_start])
             what = " or ".join(missing) or "the project"
             others = f" (these run: {', '.join(sorted(running))})" if running else ""
-            or_else = "correct the name, or " if running else ""
-            return f"no container of {what} runs{others}; {or_else}start it with `{command}`"
+            return f"no container of {what} runs{others}; start it with `{command}`"
         projects = sorted({entry["Labels"][f"{LABEL}.project"] for entry in entries})
         if len(projects) > 1:
             return f"the projects {' and '.join(projects)} run from this file; choose one with COMPOSE_PROJECT_NAME"
@@ -100,10 +99,12 @@ class ComposeEnvironment(Environment):
             return len(find_containers(client, options))
 
     def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
+        """Raises `PlanError` if the options name a service that the project does not have."""
         selection = ServiceSelection.parse(options)
-        if not selection.called and not selection.hit:
-            return ()
         with connect() as client:
+            _check_names(selection, _list_project(client, options), _find_file(options))
+            if not selection.called and not selection.hit:
+                return ()
             return tuple(selection.describe(entry) for entry in find_containers(client, options))
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
@@ -119,11 +120,14 @@ class ComposeEnvironment(Environment):
         """Start a helper beside each container on entry; restore every container on exit.
 
         Raises:
-            InfrastructureError: No engine, or a container that cannot be used or restored.
+            InfrastructureError: No engine, another run, or a container that cannot be used or restored.
         """
         with connect() as client, ExitStack() as reservations:
             image = await asyncio.to_thread(build_node_image, client, self.base_image, lambda: False, self.tell)
-            entries = dict(zip(nodes, find_containers(client, options), strict=True))
+            # A run is known by its helpers. Until they have started, the lock keeps other runs from looking for them.
+            lock = reservations.enter_context(_find_file(options).open("rb"))
+            await _wait_for_lock(lock)
+            entries = _claim_containers(client, nodes, options)
             names = {node: entry["Names"][0].lstrip("/") for node, entry in entries.items()}
             self.tell(", ".join(f"{node} is {name}" for node, name in names.items()), "")
             selection = ServiceSelection.parse(options)
@@ -139,6 +143,7 @@ class ComposeEnvironment(Environment):
             guard = start_guard([entry["Id"] for entry in entries.values()])
             try:
                 await cluster.helpers.refresh()
+                lock.close()
                 await cluster.make_reachable(reservations)
                 yield cluster
             finally:
@@ -152,12 +157,66 @@ class ComposeEnvironment(Environment):
                     raise InfrastructureError(container.failure)
 
 
+async def _wait_for_lock(file: BinaryIO) -> None:
+    """Lock a file until it is closed."""
+    while True:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            await asyncio.sleep(LOCK_POLL_S)
+        except OSError:
+            return  # some network file systems have no locks
+        else:
+            return
+
+
+def _claim_containers(client: DockerClient, nodes: Sequence[str], options: Mapping[str, Any]) -> dict[str, Entry]:
+    """Return the container of each node. Raises `InfrastructureError` if they have changed since the plan was made."""
+    entries = find_containers(client, options)
+    reason = _describe_other_run(client, options)
+    if not reason and len(entries) != len(nodes):
+        reason = f"{len(nodes)} containers ran a moment ago, and now {len(entries)} do; see `docker compose ps --all`"
+    if reason:
+        raise InfrastructureError(f"Cannot start the compose environment: {reason}.")
+    return dict(zip(nodes, entries, strict=True))
+
+
+def _describe_other_run(client: DockerClient, options: Mapping[str, Any]) -> str:
+    """Say which run has helpers beside the chosen containers, even if it has stopped these; "" if none has."""
+    entries = ServiceSelection.parse(options).select(_list_project(client, options))
+    networks = {f"container:{entry['Id']}" for entry in entries}
+    for helper in client.api.containers(filters={"label": RUN_LABEL}):
+        if helper["HostConfig"]["NetworkMode"] in networks:
+            return f"the run {helper['Labels'][RUN_LABEL]} is testing these containers; wait until it ends"
+    return ""
+
+
+def _check_names(selection: ServiceSelection, project: Sequence[Entry], file: Path) -> None:
+    """Raise `PlanError` for a service that has no container, and is not in the file."""
+    if not project:
+        return  # it may be in a file that this one includes, and only the containers would tell
+    known = {get_service_name(entry) for entry in project}
+    if known.issuperset(selection.named):
+        return
+    with suppress(OSError, ValueError, yaml.YAMLError, TypeError, KeyError):  # Compose is the judge of the file
+        known.update(yaml.load(file.read_bytes(), yaml.BaseLoader)["services"])  # noqa: S506 (it builds only texts)
+    for name in selection.named:
+        if name not in known:
+            raise PlanError(f"{file} has no service {name!r}. Its services are: {', '.join(sorted(known))}.")
+
+
 def find_containers(client: DockerClient, options: Mapping[str, Any], status: str = "running") -> list[Entry]:
     """The containers of the chosen services that have this status, in the order of the nodes.
 
     Raises:
         UsageError: The file does not exist.
     """
+    entries = [entry for entry in _list_project(client, options) if entry["State"] == status]
+    return ServiceSelection.parse(options).select(entries)
+
+
+def _list_project(client: DockerClient, options: Mapping[str, Any]) -> list[Entry]:
+    """List all containers that were made from the file, whatever their service and their status."""
     file = _find_file(options).resolve()
 
     def is_of_file(labels: Mapping[str, str]) -> bool:
@@ -167,8 +226,8 @@ def find_containers(client: DockerClient, options: Mapping[str, Any], status: st
 
     project = os.environ.get("COMPOSE_PROJECT_NAME")
     project_label = f"{LABEL}.project={project}" if project else f"{LABEL}.project"
-    running = client.api.containers(filters={"label": [f"{LABEL}.oneoff=False", project_label], "status": status})
-    return ServiceSelection.parse(options).select([entry for entry in running if is_of_file(entry["Labels"])])
+    entries = client.api.containers(all=True, filters={"label": [f"{LABEL}.oneoff=False", project_label]})
+    return [entry for entry in entries if is_of_file(entry["Labels"])]
 
 
 def _find_file(options: Mapping[str, Any]) -> Path:

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.archive.store import NO_ACCESS_TO_LOGS
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.product_protocol import members_at
@@ -56,7 +57,7 @@ class RunningCluster(Cluster):
         """Leave an empty marker for each node: this environment has no access to logs."""
         for node in self.nodes:
             (folder / node).mkdir(parents=True, exist_ok=True)
-            (folder / node / "no-access-to-logs").touch()
+            (folder / node / NO_ACCESS_TO_LOGS).touch()
 
 
 def parse_addresses(text: str) -> list[tuple[str, int]]:

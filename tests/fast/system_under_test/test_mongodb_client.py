@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import MagicMock
 
@@ -12,6 +13,7 @@ from bson import Timestamp
 from pymongo import errors
 
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.system_under_test import mongodb
 from tests.support.clusters import ClusterAt
 
@@ -107,3 +109,39 @@ def test_a_session_takes_its_time_to_the_next_node_even_after_an_error(causal_se
     servers["n3"].session.advance_operation_time.assert_called_with(Timestamp(7, 1))
     servers["n3"].pool.start_session.assert_called_once_with(causal_consistency=causal_sessions == "on")
     assert servers["n3"].documents.with_options.call_args.kwargs["read_concern"].level == "majority"
+
+
+@pytest.mark.parametrize("op", [WRITE, APPEND])
+def test_a_connection_from_before_the_member_served_is_not_used_for_ever(op, monkeypatch) -> None:
+    stale = start_servers(monkeypatch, "n1")["n1"]
+    error = errors.ConfigurationError("Sessions are not supported by this MongoDB deployment")
+    stale.documents.update_one.side_effect = error
+    assert invoke(op).type == "fail"
+
+    pools = {"n1": [FakeServer(is_primary=True).pool, stale.pool]}
+    pools |= {name: [FakeServer(is_primary=False).pool] for name in ("n2", "n3")}
+    monkeypatch.setattr(mongodb, "open_pool", lambda node, _: pools[node.name].pop())
+    assert invoke(op, op).type == "ok"
+
+
+def test_behind_a_proxy_the_servers_say_who_leads_and_clients_share_no_pool(monkeypatch) -> None:
+    opened = []
+
+    def open_pool(node, _account):
+        opened.append(node.host)
+        return FakeServer(is_primary=node.host == "n1").pool  # a fault keeps the proxy from telling
+
+    monkeypatch.setattr(mongodb, "open_pool", open_pool)
+    system = mongodb.Mongodb()
+    proxied = members_at({name: (f"proxy-{name}", 1) for name in NAMES}, {})
+    proxied.behind = system.members_of(CLUSTER)
+    cluster: Any = SimpleNamespace(members=proxied)
+
+    async def write() -> str:
+        client = system.client(cluster, "n2", {**DEFAULTS, "deadline_s": 600}, 0)
+        completion = await client.invoke(WRITE)
+        await client.close()
+        return completion.type
+
+    assert [asyncio.run(write()), asyncio.run(write())] == ["ok", "ok"]
+    assert opened == [*NAMES, "proxy-n1", "proxy-n1"]

@@ -1,6 +1,7 @@
 """A run that tested nothing is not a pass."""
 
 import pytest
+from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.health.coverage import Coverage
@@ -11,8 +12,8 @@ from splitbrain.harness.plan import Plan
 from tests.support.made_histories import Story
 
 
-def weigh(story, *, faults=(), nodes=1, workload="register", only_leader_answers=False, **evidence):
-    plan = Plan(nemesis=faults, nodes=nodes, workload=workload, time_limit_s=1000)
+def weigh(story, *, faults=(), nodes=1, workload="register", only_leader_answers=False, options=(), **evidence):
+    plan = Plan(nemesis=faults, nodes=nodes, workload=workload, time_limit_s=1000, options=dict(options))
     states = dict.fromkeys(plan.node_names(), "running")
     servers = Servers(exits=(), states=states, events=len(story.events), only_leader_answers=only_leader_answers)
     return {
@@ -356,6 +357,24 @@ def test_sessions_that_never_change_nodes_test_nothing():
     assert describe_gaps("sessions", story, nodes=3, workload="session") == (
         "No session read its own write from a different node. No session read one key from two different nodes."
     )
+
+
+@pytest.mark.parametrize(
+    ("options", "asked", "is_tolerated"),
+    [
+        ({"client": "redis://{host}:{port}"}, "n2", True),
+        ({"client": "./client", "only_leader_answers": True}, "n1", True),
+        ({"client": "./client"}, "n1", False),
+        ({}, "n2", False),
+    ],
+)
+def test_sessions_need_not_hop_if_the_users_clients_read_a_key_in_one_place(options, asked, is_tolerated):
+    story = Story()
+    story.write(1, 5, node="n1")
+    story.read(1, 5, node="n1")
+    story.events[-2] = replace(story.events[-2], node=asked)
+    gaps = weigh(story, nodes=3, workload="session", options=options)["sessions"].gaps
+    assert {(gap.is_tolerated, bool(gap.caveat)) for gap in gaps} == {(is_tolerated, is_tolerated)}
 
 
 def test_where_nodes_are_unknown_every_read_counts_as_a_hop():

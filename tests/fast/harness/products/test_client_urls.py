@@ -13,6 +13,7 @@ from redis import exceptions
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import MissingDriverError, PlanError, SetupError
+from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.cli.plan_arguments import parse
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.plan import Plan
@@ -173,5 +174,27 @@ def test_the_drivers_of_a_product_are_closed_although_other_clients_ran(monkeypa
         system = client_urls.with_url_clients(Mongodb(), clients, plan)
     else:
         system = with_client_programs(Mongodb(), plan, registry.load("workloads", "register"))
-    asyncio.run(system.close_clients())
+    asyncio.run(system.find_clients().close())
     assert Mongodb in closed
+
+
+@pytest.mark.parametrize(
+    ("scheme", "isolation", "is_drawn"),
+    [
+        ("postgresql", "serializable", True),
+        ("postgresql", "repeatable-read", True),
+        ("postgresql", "read-committed", False),
+        ("mysql", "repeatable-read", False),
+    ],
+)
+def test_a_hunt_expects_snapshots_only_if_the_clients_ask_for_them(scheme: str, isolation: str, is_drawn: bool) -> None:
+    swarm = Swarm({"options": {"client": f"{scheme}://127.0.0.1:1/db", "isolation": isolation}})
+    workloads = swarm._setups.tests
+    assert "txn" in workloads
+    assert ("bank" in workloads, "long-fork" in workloads) == (is_drawn, is_drawn)
+
+
+@pytest.mark.parametrize("client", ["redis://{host}:{port}", "./client.py"])
+def test_other_clients_hide_no_method_of_the_system(client: str) -> None:
+    system = resolve({"options": {"server": "true", "client": client}}).system
+    assert not [name for name, value in vars(system).items() if callable(value)]

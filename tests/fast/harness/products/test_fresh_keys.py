@@ -69,7 +69,7 @@ def test_a_server_with_a_folder_of_its_own_gets_other_keys_in_each_run(
             keys.add(op.key)
             return op
 
-    monkeypatch.setattr(test.system, "client", lambda *_arguments: KeyCollector())
+    monkeypatch.setattr(test.system.find_clients(), "open", lambda *_arguments: KeyCollector())
     for name in ("first", "second"):
         controller = Controller(Run(tmp_path / name), test.plan, test.build_environment(), test.system, test.workload)
         client = controller._open_client(Cluster(), Streams(1), "n1", 0, hops=False)

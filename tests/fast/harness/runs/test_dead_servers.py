@@ -58,7 +58,7 @@ def recover(lifecycle=ESTIMATED, **servers):
         system = SimpleNamespace(
             lifecycle=lifecycle,
             is_node_ready=is_node_ready,
-            wait_ready=wait_ready,
+            find_clients=lambda: SimpleNamespace(wait_ready=wait_ready),
             only_leader_answers=False,
             are_nodes_assumed=bool,
         )

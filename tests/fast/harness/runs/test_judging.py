@@ -5,7 +5,7 @@ import json
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.archive.store import MISSING_LOG, create_run
+from splitbrain.harness.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, create_run
 from splitbrain.harness.base import registry
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.interfaces.lifecycle import Lifecycle
@@ -31,6 +31,12 @@ def test_a_node_without_a_log_is_named(run):
     checkers, unread = find_log_checkers(run, Plan(nodes=4), System(), EMPTY)
     assert len(checkers) == 1
     assert unread == ["n2", "n3", "n4"]
+
+
+def test_logs_that_the_environment_never_has_are_neither_checked_nor_missing(run):
+    (run.path / "nodes" / "n1").mkdir(parents=True)
+    (run.path / "nodes" / "n1" / NO_ACCESS_TO_LOGS).touch()
+    assert find_log_checkers(run, Plan(nodes=1), System(), EMPTY) == ([], [])
 
 
 def test_a_run_whose_logs_were_not_collected_has_no_checker_for_them(run):

@@ -15,6 +15,7 @@ from rich.console import Console
 from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.upgrades import make_upgrade_event
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import Service
 from splitbrain.harness.publishing.terminal import following_logs
 from splitbrain.reports.terminal.console import EscapingConsole
 from splitbrain.reports.terminal.live import PHASES, LivePanel
@@ -359,3 +360,14 @@ def test_each_upgraded_node_gets_one_line() -> None:
         panel.event(make_upgrade_event("n2", "stopping"))
         panel.event(make_upgrade_event("n2", "started", "3.7"))
     assert output_of(screen).splitlines()[1:] == ["   0.0 s  upgrade       n2 starts version 3.7"]
+
+
+def test_nodes_have_the_names_of_their_services() -> None:
+    services = tuple(Service(name=name, is_called=name == "app", is_hit=True) for name in ("app", "app", "db"))
+    screen = make_console()
+    panel = LivePanel(Plan(nodes=3, services=services), FakeClock(), console=screen)
+    panel.event(fault("start", "partition-1", nodes=["n3"], detail="n3 | n1 n2"))
+    assert panel.plain_line().endswith("partition db | app n1 app n2")
+    screen.print(panel.picture())
+    assert "app n2 up" in output_of(screen)
+    assert "db partition" in output_of(screen)

@@ -16,7 +16,7 @@ from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.harness.verdicts.verdict import Outcome
 from splitbrain.reports.story import Story, StorySources, build_story
-from splitbrain.reports.story.picture import draw_story
+from splitbrain.reports.story.picture import draw_run, draw_story
 from splitbrain.reports.story.structure import LogLine, Moment, NodeRow, PassedCheck, RoleSpan, StoryOperation
 from splitbrain.reports.terminal.report import LINES_MAX, format_story, print_verdict
 from tests.support.made_runs import (
@@ -327,3 +327,14 @@ def test_the_picture_keeps_the_client_that_saw_the_anomaly() -> None:
     )
     rows = draw_story(Story(headline="", summary="", operations=operations), 80)[1:]
     assert [row.plain.split()[0] for row in rows] == ["p0", "p1", "p4"]
+
+
+def test_the_picture_names_the_services() -> None:
+    roles = (RoleSpan(state="leader", start_ns=0, stop_ns=5),)
+    nodes = (
+        NodeRow(node="n1", service="postgres-primary", roles=roles),
+        NodeRow(node="n2", service="db", roles=roles),
+    )
+    rows = draw_run(Story(headline="", summary="", nodes=nodes), end_ns=5, width=80)
+    assert [row.plain.split()[:2] for row in rows[1:]] == [["postgres-primary", "n1"], ["db", "n2"]]
+    assert max(len(row.plain) for row in rows) <= 80

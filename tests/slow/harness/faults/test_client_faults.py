@@ -162,6 +162,23 @@ def test_the_proxy_refuses_connections_while_its_server_is_down():
     asyncio.run(main())
 
 
+def test_a_random_target_is_not_a_node_that_clients_have_left():
+    async def main():
+        async with proxied_server() as (echo, _):
+            cluster = RunningCluster(dict.fromkeys(("n1", "n2"), (LOOPBACK, echo.port)), {}, key_prefix="")
+            async with ClientProxy.open(cluster, cluster.members) as proxy:
+                await ask(proxy.cluster.address("n1"), b"are you the primary?\n")
+                reader, writer = await asyncio.open_connection(*proxy.cluster.address("n2"))
+                with closing(writer):
+                    writer.write(b"write\n")
+                    await reader.readline()
+                    while len(proxy.connections) > 1:  # noqa: ASYNC110 - the proxy has no event for this
+                        await asyncio.sleep(0.01)
+                    assert proxy.called_nodes == {"n2"}
+
+    asyncio.run(main())
+
+
 def test_an_address_that_a_server_names_leads_to_the_proxy():
     async def main():
         async with proxied_server() as (echo, cluster):

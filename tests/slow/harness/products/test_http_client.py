@@ -101,9 +101,9 @@ def send(store: Store, requests: dict[str, str], *ops: Op) -> list[Op]:
     cluster = RunningCluster({"n1": ("127.0.0.1", store.server_port)}, test.system.ports, key_prefix="")
 
     async def run() -> list[Op]:
-        await test.system.wait_ready(cluster, test.plan.options, 60)
+        await test.system.find_clients().wait_ready(cluster, test.plan.options, 60)
         store.ids.clear()
-        client = test.system.client(cluster, "n1", {"deadline_s": 30}, 0)
+        client = test.system.find_clients().open(cluster, "n1", {"deadline_s": 30}, 0)
         completions = [await client.invoke(op) for op in ops]
         await client.close()
         return completions

@@ -175,7 +175,7 @@ def test_files_keep_their_relative_path_on_a_node(tmp_path, monkeypatch):
 def test_a_nightly_run_uses_the_commands_of_its_plan():
     system = resolve(parse_own("--server-port", "81").plan).system
     assert system.port == 81
-    assert isinstance(system.client(CLUSTER, "n1", {"deadline_s": 1}, 0), ProgramClient)
+    assert isinstance(system.find_clients().open(CLUSTER, "n1", {"deadline_s": 1}, 0), ProgramClient)
 
 
 def test_repeated_services_add_up():

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.cli.subject import find_subject
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
 from splitbrain.harness.environments.compose.services import ServiceSelection, choose_network, get_service_name
@@ -97,6 +97,23 @@ def test_the_name_of_a_service_stands_for_its_nodes(monkeypatch: pytest.MonkeyPa
     faults = [{"kind": "kill", "target": "web"}, {"kind": "partition", "cuts": [["web", "db"]]}]
     kill, cut = resolve_with_services(monkeypatch, faults=faults).plan.faults
     assert (kill.target, cut.cuts) == ("n1", (("n1", "n2"), ("n1", "n3")))
+
+
+def test_a_trigger_may_name_a_service_that_has_one_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    def find_node(name: str) -> str:
+        faults = [{"kind": "kill", "after": {"event": "acknowledged", "node": name}}]
+        return resolve_with_services(monkeypatch, faults=faults).plan.faults[0].after.node
+
+    assert [find_node("web"), find_node("n2"), find_node("")] == ["n1", "n2", ""]
+    with pytest.raises(PlanError, match="name one of n2, n3"):
+        find_node("db")
+    with pytest.raises(PlanError, match="Did you mean 'web'"):
+        find_node("webb")
+
+
+def test_a_mistyped_target_is_told_the_service(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(PlanError, match="Did you mean 'web'"):
+        resolve_with_services(monkeypatch, target="webb")
 
 
 def test_a_test_may_name_a_service_that_has_one_node(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,6 +14,7 @@ from unittest.mock import MagicMock
 import docker.errors
 import pytest
 
+from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
 from splitbrain.harness.environments.compose.guard import restore, start_guard
 from splitbrain.harness.environments.docker.engine import connect
@@ -103,6 +104,38 @@ def test_a_paused_container_is_named_with_its_remedy(project: Any) -> None:
     client, options, containers = project
     client.api.pause(containers[SERVICES[0]])
     assert "resume them with `docker unpause " in str(ComposeEnvironment(None).refused(options))
+
+
+def test_a_mistyped_service_is_a_mistake_in_the_plan_and_one_that_does_not_run_is_not(project: Any) -> None:
+    _, options, _ = project
+    Path(options["compose_file"]).write_text("services: {a: {}, b: {}, idle: {}}")
+    environment = ComposeEnvironment(None)
+    for option in ("service", "call", "hit"):
+        with pytest.raises(PlanError, match=r"has no service 'bb'\. Its services are: a, b, idle\."):
+            environment.list_services({**options, option: "bb"})
+    assert environment.list_services({**options, "hit": "idle"})
+    assert "no container of idle runs" in str(environment.refused({**options, "hit": "idle"}))
+
+
+def test_of_two_runs_that_start_together_one_is_told_to_wait(project: Any) -> None:
+    _, options, _ = project
+    refusals = []
+
+    async def run(run_id: str, is_over: asyncio.Event) -> None:
+        try:
+            async with ComposeEnvironment(None).cluster(Sleeper(), ("n1", "n2"), options, run_id):
+                await asyncio.wait_for(is_over.wait(), 60)
+        except InfrastructureError as error:
+            refusals.append(str(error))
+            is_over.set()
+
+    async def main() -> None:
+        is_over = asyncio.Event()
+        await asyncio.gather(run(f"{RUN_ID}-1", is_over), run(f"{RUN_ID}-2", is_over))
+
+    asyncio.run(main())
+    [refusal] = refusals
+    assert refusal.endswith("is testing these containers; wait until it ends.")
 
 
 def test_all_containers_restart_at_once(project: Any, tmp_path: Path) -> None:
