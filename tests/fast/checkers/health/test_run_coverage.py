@@ -9,11 +9,16 @@ from splitbrain.checkers.health.evidence import SUCCESSES_MIN, RecordedRun, weig
 from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL
 from splitbrain.harness.history.servers import Servers
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import PlannedFault, Trigger
 from tests.support.made_histories import Story
 
 
-def weigh(story, *, faults=(), nodes=1, workload="register", only_leader_answers=False, options=(), **evidence):
-    plan = Plan(nemesis=faults, nodes=nodes, workload=workload, time_limit_s=1000, options=dict(options))
+def weigh(
+    story, *, faults=(), planned=None, nodes=1, workload="register", only_leader_answers=False, options=(), **evidence
+):
+    plan = Plan(
+        nemesis=faults, faults=planned, nodes=nodes, workload=workload, time_limit_s=1000, options=dict(options)
+    )
     states = dict.fromkeys(plan.node_names(), "running")
     servers = Servers(exits=(), states=states, events=len(story.events), only_leader_answers=only_leader_answers)
     return {
@@ -184,6 +189,15 @@ def test_each_kind_of_fault_that_was_asked_for_must_happen():
     assert describe_gaps("faults", covered_story(), faults=("partition", "kill")) == "No kill was injected."
     assert describe_gaps("faults", covered_story(), faults=("partition",)) == ""
     assert describe_gaps("faults", covered_story()) == ""
+
+
+def test_one_crash_point_that_was_reached_is_enough_but_none_is_not():
+    kinds = ("partition", "kill")
+    planned = tuple(PlannedFault(kind=kind, after=Trigger("sync")) for kind in kinds)
+    assert describe_gaps("faults", covered_story(), faults=kinds, planned=planned) == ""
+    calm = Story()
+    calm.read(1, 5)
+    assert "No kill was injected." in describe_gaps("faults", calm, faults=kinds, planned=planned)
 
 
 def test_a_fault_without_a_target_does_not_count():
