@@ -69,7 +69,7 @@ def describe_fault_start(fault: FaultEvidence, *, has_shards: bool = False) -> s
         return f"The fault {kind} begins for the program {program} on {_join_nodes(fault.nodes)}."
     if verbs is not None:
         crash_point = f" {sanitize(fault.crash_point, limit=120)}" if fault.crash_point else ""
-        return f"{targets} {_inflect(verbs.start, len(fault.nodes))}{crash_point}."
+        return f"{targets} {_inflect(verbs.start, len(fault.nodes))}{crash_point}.{_describe_damage(fault)}"
     meaning = f": {sanitize(fault.facts.summary, limit=120)}" if fault.facts.summary else ""
     return f"The fault {kind} begins on {_join_nodes(fault.nodes)}{meaning}."
 
@@ -88,6 +88,18 @@ def describe_fault_end(fault: FaultEvidence) -> str:
     if fault.program:
         return f"The program {sanitize(fault.program, WORD_LIMIT)} on {nodes} {_inflect(verbs.end, 1)}."
     return f"{nodes} {_inflect(verbs.end, len(fault.nodes))}."
+
+
+def _describe_damage(fault: FaultEvidence) -> str:
+    """Return a space and a sentence about the first folder or file that a power failure undid or tore; "" if none.
+
+    Its evidence is like "n1 stopped; bytes lost: 31; on n1, the folder wal was not synced: log-2 gone".
+    """
+    beginnings = tuple(f"on {node}, " for node in fault.nodes)
+    for phrase in "".join(fault.evidence[:1]).split("; "):
+        if fault.facts.loses_unsynced and phrase.startswith(beginnings):
+            return f" On {sanitize(phrase.removeprefix('on '), limit=200)}."
+    return ""
 
 
 def _is_plain_cut(fault: FaultEvidence) -> bool:

@@ -78,6 +78,15 @@ def answer(registers: Registers, request: dict[str, Any]) -> dict[str, Any]:
     return {"type": "ok", "value": value}
 
 
+def log_state(registers: Registers, state: str) -> None:
+    """The library logs nothing, and without terms nobody can tell its bugs apart."""
+    status = registers.getStatus()
+    _, last_index, last_term = registers._SyncObj__raftLog[-1]  # its status lacks the last entry
+    committed = f"{status['commit_idx']} entries are committed"
+    print(f"became {state} in term {status['raft_term']}; {committed}, and entry {last_index} has term {last_term}")
+    sys.stdout.flush()
+
+
 def main() -> None:
     """Clients use the port in PEERS, and the library uses the next one."""
     name, peers, folder, compaction_entries, redial_s = sys.argv[1:]
@@ -93,7 +102,7 @@ def main() -> None:
         fullDumpFile=f"{folder}/dump",
         logCompactionMinEntries=int(compaction_entries),
         connectionRetryTime=float(redial_s),
-        onStateChanged=lambda _, state: print("became", STATES[state], flush=True),
+        onStateChanged=lambda _, state: log_state(server.registers, STATES[state]),
         autoTick=False,  # the library's own thread could load the dump before `values` is set
     )
     others = [address for node, address in for_peers.items() if node != name]
