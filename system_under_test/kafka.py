@@ -282,6 +282,7 @@ class Kafka(sb.System):
         before = []
         if not node.has_data:  # a broker refuses a folder that was not formatted
             before.append([*java, *FORMAT_STORAGE, properties])
+            before.append(["sync", "-f", node.data])  # the tool syncs nothing, but operators run it long before
         return sb.Start(
             command=[*java, "kafka.Kafka", properties],
             files=format_files(node, cluster.nodes),

@@ -125,7 +125,8 @@ def build_story(result: Result, sources: StorySources) -> Story:
 
     example = _choose_example(result, sources, groups, symptom_examples)
     if example is None or history is None:
-        story = Story(headline=groups[0].headline, summary=_find_first_sentence(result), nodes=tuple(nodes.values()))
+        summary = _find_first_sentence(result, groups[0])
+        story = Story(headline=groups[0].headline, summary=summary, nodes=tuple(nodes.values()))
     else:
         if worst_kind.witness == "missed change":
             groups[0] = with_counterexample(groups[0], example.decisive, history.operations, nodes, result)
@@ -220,11 +221,11 @@ def _format_why(promised: bool | None, reason: str, option: str, remedy: str) ->
     return Why(promised=False, text=f"With {option}, {reason}.", reason=reason, option=option, remedy=remedy)
 
 
-def _find_first_sentence(result: Result) -> str:
-    numbered_anomalies = list_anomalies(result)
-    if not numbered_anomalies:
-        return ""
-    return sanitize(numbered_anomalies[0].anomaly.sentence, SENTENCE_LIMIT)
+def _find_first_sentence(result: Result, group: AnomalyGroup) -> str:
+    """Return the sentence of the group's first anomaly, or else of any."""
+    anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
+    candidates = [anomaly for anomaly in anomalies if anomaly.name == group.name] or anomalies
+    return sanitize(candidates[0].sentence, SENTENCE_LIMIT) if candidates else ""
 
 
 # ── choosing the example ─────────────────────────────────────────────────────────────────────────────────────────────

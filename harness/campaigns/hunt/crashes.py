@@ -248,7 +248,7 @@ class CrashDraws:
         faults = []
         for crash, early in zip(crashes, is_early, strict=True):
             phase = crash.trigger.phase
-            at_s = 0.0
+            at_s = 0.0 if phase else first_s
             if not early:
                 gap_s = (length_s - first_s) / (totals[phase] + 1)
                 at_s = first_s + (positions[phase] + random.uniform(0.4, 0.8)) * gap_s

@@ -588,7 +588,9 @@ def draw_episodes(
             waiting = random.sample(names, len(names))
         name = waiting.pop(0)
         first, *others = find_episode(name).build(draw)
-        pause_s = round(max(random.uniform(*PAUSE_S), profile.recovery_s), 6)
-        chain = [replace(first, at_s=pause_s, cue="started"), *others]
+        pause_s = random.uniform(*PAUSE_S)
+        if faults:  # before the first episode, no node has anything to recover from
+            pause_s = max(pause_s, profile.recovery_s)
+        chain = [replace(first, at_s=round(pause_s, 6), cue="started"), *others]
         faults += [replace(fault, episode=f"{name}#{number}") for fault in chain]
     return tuple(faults)

@@ -50,13 +50,15 @@ def test_real_servers_crash_just_after_each_name_appears_before_they_crash_twice
     assert created >= {name.file for name in names}
 
 
-def test_a_crash_waits_from_the_beginning_for_a_name_that_no_round_has_seen():
+@pytest.mark.parametrize(("episodes", "first_s"), [(EPISODES[:-1], 0), (EPISODES, 9)])
+def test_a_crash_waits_for_a_name_that_no_round_has_seen_as_soon_as_maintenance_has_had_its_time(episodes, first_s):
     draws = CrashDraws(KINDS, Balancer())
     draws.catalog.learn([FileOperation("create", "log.#", 50)], ())
-    crashes, _ = draws.choose(2, KINDS, EPISODES, [], nodes=3)
+    crashes, _ = draws.choose(2, KINDS, episodes, [], nodes=3)
     faults = draws.plan(crashes, 30.0, Streams(1).stream("crashes"))
-    trigger, at_rename = [fault.after for fault in faults if not fault.at_s and not fault.after.phase]
+    trigger, at_rename = [fault.after for fault in faults if fault.at_s <= first_s and not fault.after.phase]
     assert at_rename.event == "rename"
+    assert min(fault.at_s for fault in faults if not fault.after.phase) == first_s
     assert trigger.describe() == "just after a file of a new name is created"
     assert trigger.matches_file("topic-7")
     assert not trigger.matches_file("log.1f")
