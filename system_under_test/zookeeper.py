@@ -7,6 +7,7 @@ A client has a separate session with each node that it asks, so ZooKeeper's orde
 
 from __future__ import annotations
 
+import logging
 import socket
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
@@ -16,6 +17,9 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 
 from splitbrain.harness import products as sb
+
+# Its threads may outlive a run, and would then print their warnings.
+logging.getLogger("kazoo").addHandler(logging.NullHandler())
 
 MAIN_CLASS = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 DEBIAN_JAR = "/usr/share/java/zookeeper.jar"

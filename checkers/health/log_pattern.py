@@ -79,6 +79,8 @@ DAMAGE: Final = re.compile(
 PYTHON_REPORT: Final = re.compile(_DEAD_PYTHON_THREAD.encode())
 PYTHON_TRACEBACK: Final = re.compile(rb"\s|Traceback \(|During handling of the above|The above exception")
 """Matches the lines of a traceback, except those that name an exception. These follow an indented line."""
+JAVA_EXCEPTION: Final = re.compile(rb"(?:[a-z]\w*\.)+[\w$]*(?:Exception|Error)\b")
+"""Matches the line that Java's loggers write below their message, such as "java.io.IOException: Disk full"."""
 LINES_BEFORE_REPORT: Final = 5
 """How far before the report of a crash its cause may stand."""
 LINE_BYTES_MAX: Final = 64 * 1024
@@ -243,7 +245,8 @@ def _find_lines_about_damage(path: Path) -> list[range]:
     previous = b""
     for number, line in enumerate(_read_lines(path), 1):
         continues_traceback = is_python and (PYTHON_TRACEBACK.match(line) or previous.startswith(b" "))
-        if not continues_traceback and not line.startswith((b" ", b"\t", b"Caused by")):
+        continues_message = number == paragraph_start + 1 and JAVA_EXCEPTION.match(line)
+        if not continues_traceback and not continues_message and not line.startswith((b" ", b"\t", b"Caused by")):
             paragraph_start = number
             is_python = PYTHON_REPORT.match(line) is not None
         if DAMAGE.search(line):

@@ -4,8 +4,8 @@
 
 The system serves when a write is acknowledged. After a long outage, the next episode pauses about as long. So a system
 that recovers slowly gets fewer faults, and still has time to serve. On real nodes, where seconds count, that pause ends
-once the cluster has worked again: all nodes that took writes before take them again. Every wait is bounded, so even a
-system that never elects or never recovers gets faults.
+once the cluster has worked again: all nodes that took writes before take them again. A new cluster gets such a pause
+too, since it may be slow at first. Every wait is bounded, so even a system that never elects or recovers gets faults.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
         outage_ns: The longest time between two acknowledged writes since the last recovery.
         rest_ns: The extra pause before the next episode, because of recent outages.
         may_cut_rest: Whether that pause ends once the cluster has worked again.
+        recoveries: How often the system has begun to serve, including its first write.
         rest_writes, rest_nodes: How many writes were acknowledged since the last recovery, and by which nodes.
         writing_nodes: The most nodes that have acknowledged writes in one pause.
         rested_ns: When the cluster had worked again; None if it has not since the last recovery.
@@ -59,6 +60,7 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
     outage_ns: int = 0
     rest_ns: int = 0
     may_cut_rest: bool = False
+    recoveries: int = 0
     rest_writes: int = 0
     rest_nodes: frozenset[str | None] = frozenset()
     writing_nodes: int = 0
@@ -105,7 +107,15 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
     def with_recovery(self) -> Pace:
         rest_ns = max(self.outage_ns - USUAL_OUTAGE_NS, round(self.rest_ns * REST_DECAY))
         rest_ns = min(rest_ns, self.wait_max_ns // 2)
-        return replace(self, outage_ns=0, rest_ns=rest_ns, rest_writes=0, rest_nodes=frozenset(), rested_ns=None)
+        return replace(
+            self,
+            outage_ns=0,
+            rest_ns=rest_ns,
+            recoveries=self.recoveries + 1,
+            rest_writes=0,
+            rest_nodes=frozenset(),
+            rested_ns=None,
+        )
 
     def with_write_in_pause(self, node: str | None, now_ns: int) -> Pace:
         """Count a write that this node acknowledged between a recovery and the next episode."""
@@ -121,9 +131,11 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
 
     def limit_rest_ns(self, recovered_ns: int | None) -> int:
         """Return how long the extra pause lasts after a recovery at this time; None if there was none."""
+        is_new = self.may_cut_rest and self.recoveries == 1
+        rest_ns = self.wait_max_ns // 2 if is_new else self.rest_ns
         if recovered_ns is None or self.rested_ns is None:
-            return self.rest_ns
-        return min(self.rest_ns, self.rested_ns - recovered_ns)
+            return rest_ns
+        return min(rest_ns, self.rested_ns - recovered_ns)
 
 
 def to_ns(seconds: float) -> int:

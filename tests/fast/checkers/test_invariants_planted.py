@@ -456,6 +456,7 @@ def test_a_dead_thread_or_child_process_is_a_crash(tmp_path, line):
     [
         ['PANIC:  could not write to file "x": No space left on device', "process 7 was terminated by signal 6"],
         ['Exception in thread "a" java.lang.Error', "\tat a.b(A.java:1)", "Caused by: java.io.IOException"],
+        ['ERROR Exception in thread "sync"', "java.io.IOException: Input/output error", "\tat a.b(A.java:1)"],
         ["thread 'main' panicked at src/wal.rs:7:1:", "called unwrap on Input/output error"],
         ["Exception in thread a:", "Traceback (most recent call last):", "  File", "OSError: Input/output error"],
     ],

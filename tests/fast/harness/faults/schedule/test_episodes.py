@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.schedule.episodes import EPISODES, draw_episodes, list_feasible
+from splitbrain.harness.faults.schedule.pacing import RESTED_WRITES
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.validation import check_lists
@@ -157,6 +158,13 @@ def test_a_real_cluster_rests_after_an_outage_only_until_all_its_nodes_have_work
     cut = PlannedFault(kind="partition", episode="first", at_s=1.0, duration_s=9.0)
     first, second = cluster.run([cut, replace(cut, episode="second")], 90.0)
     assert (second.start_ns - first.stop_ns) / 1e9 == pytest.approx(pause_s, abs=0.35)
+
+
+@pytest.mark.parametrize(("is_real", "writes"), [(False, 1), (True, RESTED_WRITES)])
+def test_a_new_real_cluster_takes_some_writes_before_its_first_fault(is_real, writes):
+    cluster = FakeCluster(election_s=1.0, is_real=is_real)
+    [cut] = cluster.run([PlannedFault(kind="partition", episode="first", duration_s=1.0)], 90.0)
+    assert cut.start_ns / TICK_NS == pytest.approx(writes, abs=2)
 
 
 def test_a_kill_is_given_up_where_no_cut_replaces_the_leader():
