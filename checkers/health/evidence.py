@@ -330,7 +330,10 @@ def _need_service(run: RecordedRun) -> Iterator[Gap]:
     of_the_phase = f"of the {length_s:.1f} s before the final reads"
     advice = ADVICE_MILDER_FAULTS if run.faults else FIX_ERRORS
     last_pause_s = pauses_s[-1]
-    if last_pause_s >= max(PATIENCE_S, DOWN_LAST_SHARE_MAX * length_s):
+    # A crash at a file call strikes whether the cluster serves or not, so the cluster's time counts from the last one.
+    crashes_ns = [fault.start_ns for fault in run.faults if fault.crash_point]
+    left_alone_s = (end_ns - max(crashes_ns, default=begin_ns)) / 1e9
+    if min(last_pause_s, left_alone_s) >= max(PATIENCE_S, DOWN_LAST_SHARE_MAX * length_s):
         yield Gap(f"No operation succeeded in the last {last_pause_s:.1f} {of_the_phase}.", advice)
     elif down_s > DOWN_SHARE_MAX * length_s and comebacks < COMEBACKS_MIN:
         yield Gap(f"The cluster was unavailable for {down_s:.1f} {of_the_phase}.", advice)

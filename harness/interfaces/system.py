@@ -57,6 +57,8 @@ LARGE_VALUE: Final = "large-value"
 """Among a system's operations, this says that a value may be a long text."""
 SLOW_REQUEST: Final = "slow-request"
 """Among a system's operations, this says that its clients obey the option `slow_request_ms`."""
+RANGE_READ: Final = "range-read"
+"""Among the operations of a client program, this lets hunts send it transactions that read ranges."""
 VALUE_BYTES_MAX: Final = 1_000_000
 EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
 

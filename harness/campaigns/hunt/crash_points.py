@@ -18,7 +18,7 @@ from itertools import product
 from typing import Final, Literal, NamedTuple
 
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.plan.script import CREATE, SERVING, THERE, FileOperation, PlannedFault, Trigger
+from splitbrain.harness.plan.script import CREATE, SERVING, START, THERE, FileOperation, PlannedFault, Trigger
 from splitbrain.harness.verdicts.fault_facts import name_fault
 from splitbrain.harness.verdicts.hunt import Column
 
@@ -184,13 +184,15 @@ class CrashPointCatalog:
         return {point: self._weigh_place(point) / (1 + rank / LISTED_MAX) for rank, point in enumerate(points)}
 
     def weigh_names(self, phase: str) -> dict[Point, float]:
-        """Return the weight of each place at which a name is known to appear in a phase, however often it does.
+        """Return the weight of each place of a phase at which a name appears or a file is emptied, however often.
 
-        Another phase has only its own places. A call that serving nodes make too would mostly come before them.
+        Another phase has only its own places. A call that serving nodes make too would mostly come before them,
+        unless the node is only starting.
         """
         weights = {}
         for point in self._list_rarest():
-            if point.phase == phase and point.event in NAMING_CALLS and not self._is_borrowed(point):
+            is_own = phase == START or not self._is_borrowed(point)
+            if point.phase == phase and point.event in (*NAMING_CALLS, "truncate") and is_own:
                 weights[point] = self._weigh_place(point)
         return weights
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Hashable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 import msgspec
@@ -46,6 +46,8 @@ RARE_CRASHES: Final = 4
 REAL_RARE_CRASHES: Final = 8
 SYNCS_ON_ONE_NODE: Final = 5
 """A real single node gets this many at frequent syncs. No replica hides an answer that it sends too early."""
+STARTS_ON_ONE_NODE: Final = 4
+"""And this many while it starts again."""
 OFFERS_MAX: Final = 3
 """A name that did not appear in so many rounds which waited for it no longer comes first."""
 KNOWN_FINDING_TURNS: Final = 2
@@ -59,6 +61,21 @@ AFTER_MAINTENANCE: Final = "power-all"
 """Maintenance replaces files. If their new names are not durable, the writes that come next are lost with them."""
 MINOR_WEIGHT: Final = 0.5
 """The weight of a stop, and of an operation that makes no file calls of its own."""
+
+
+@dataclass
+class _Tries:
+    """How many rounds have got each point as an untried one, and where a server has crashed just after the call."""
+
+    offers: Counter[Point] = field(default_factory=Counter)
+    done: set[Point] = field(default_factory=set)
+
+    def offer(self, weights: Mapping[Point, float], count: int) -> list[Point]:
+        """Return at most `count` untried points. Rounds that run at once get different ones."""
+        untried = [point for point in weights if point not in self.done and self.offers[point] < OFFERS_MAX]
+        untried.sort(key=lambda point: (1 + self.offers[point]) / weights[point])
+        self.offers.update(untried[:count])
+        return untried[:count]
 
 
 class CrashDraws:
@@ -91,8 +108,9 @@ class CrashDraws:
         self._spares_majority = spares_majority
         self._usual_nodes = usual_nodes
         self._has_asked_for_one_node = False
-        self._offers: Counter[Point] = Counter()  # how many rounds have got a point as an untried one
-        self._tried: set[Point] = set()  # where a server has crashed just after the call
+        # A single node keeps its own account, because in a cluster the others may have repaired what a crash did.
+        self._tries_in_clusters = _Tries()
+        self._tries_alone = _Tries()
 
     def _is_due(self, round_number: int) -> bool:
         """Whether a round gets crashes whatever its size, if anything is promised under them."""
@@ -139,7 +157,7 @@ class CrashDraws:
             return [], []
         picks.append(CRASH_POINTS)
         rare_count = RARE_CRASHES if self._is_simulated else REAL_RARE_CRASHES
-        crashes = self._choose_in_phase(SERVING, rare_count, promised_kinds)
+        crashes = self._choose_in_phase(SERVING, rare_count, promised_kinds, nodes)
         if nodes == 1 and not self._is_simulated:
             for number in range(SYNCS_ON_ONE_NODE):
                 crashes.insert(1 + 2 * number, self._choose_at_frequent_sync(promised_kinds))
@@ -152,7 +170,7 @@ class CrashDraws:
         if nodes == 1 and self._usual_nodes > 1 and not self._is_simulated:
             # Such rounds are few, and the others have time for the other phases.
             if self.catalog.has_frequent_sync:  # then crashes are sure to come, and each causes a start
-                return [*crashes, *self._choose_in_phase(START, CRASHES_PER_PHASE, promised_kinds)], []
+                return [*crashes, *self._choose_in_phase(START, STARTS_ON_ONE_NODE, promised_kinds, nodes)], []
             causes = {phase: causes[phase] for phase in causes if phase == START}
         chosen_episodes = []
         for phase in self._choose_phases(causes):
@@ -160,7 +178,7 @@ class CrashDraws:
             chosen_episodes.append(episode)
             if self._is_maintenance(phase) and AFTER_MAINTENANCE in episodes:
                 chosen_episodes.append(AFTER_MAINTENANCE)
-            crashes += self._choose_in_phase(phase, CRASHES_PER_PHASE, promised_kinds)
+            crashes += self._choose_in_phase(phase, CRASHES_PER_PHASE, promised_kinds, nodes)
         return crashes, list(dict.fromkeys(chosen_episodes))
 
     def _choose_phases(self, phases: Collection[str]) -> list[str]:
@@ -202,7 +220,7 @@ class CrashDraws:
         weights = weigh_crashes(point, kinds)
         return {crash: weights[crash] for crash in weights if crash.target == THERE or not self._spares_majority}
 
-    def _choose_in_phase(self, phase: str, count: int, kinds: Collection[str]) -> list[Crash]:
+    def _choose_in_phase(self, phase: str, count: int, kinds: Collection[str], nodes: int) -> list[Crash]:
         """Choose `count` crashes at the rare calls of a phase. Real servers also get those at new names."""
         at_new_names = []
         crashes = []
@@ -210,20 +228,16 @@ class CrashDraws:
             at_new_names = [
                 self._limit_to_new(self._crash_after(Point(event, "", phase), kinds)) for event in NAMING_CALLS
             ]
-            crashes = [self._crash_after(point, kinds) for point in self._offer_untried(phase, count)]
+            untried = self._get_tries(nodes).offer(self.catalog.weigh_names(phase), count)
+            crashes = [self._crash_after(point, kinds) for point in untried]
         points = self.catalog.weigh_rare(phase)
         crashes += [self._choose_crash(points, kinds) for _ in range(count - len(crashes))]
         if phase not in PHASES and not self._is_simulated:  # or a call of the serving node would come first
             crashes = [crash if crash.trigger.file else self._limit_to_new(crash) for crash in crashes]
         return [*at_new_names, *crashes]
 
-    def _offer_untried(self, phase: str, count: int) -> list[Point]:
-        """Return at most `count` untried places at which names appear. Rounds that run at once get different ones."""
-        weights = self.catalog.weigh_names(phase)
-        untried = [point for point in weights if point not in self._tried and self._offers[point] < OFFERS_MAX]
-        untried.sort(key=lambda point: (1 + self._offers[point]) / weights[point])
-        self._offers.update(untried[:count])
-        return untried[:count]
+    def _get_tries(self, nodes: int) -> _Tries:
+        return self._tries_alone if nodes == 1 else self._tries_in_clusters
 
     def _crash_after(self, point: Point, kinds: Collection[str]) -> Crash:
         """Return the most promising crash just after a call."""
@@ -287,7 +301,7 @@ class CrashDraws:
                 continue
             point = Crash(kind=fault.kind, target=fault.target, trigger=fault.after).point
             if fault.after.when == "after":
-                self._tried.add(point)
+                self._get_tries(plan.nodes).done.add(point)
             if facts.broken:
                 self._balancer.count_turn(point, KNOWN_FINDING_TURNS)
 

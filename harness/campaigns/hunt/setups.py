@@ -18,6 +18,7 @@ from splitbrain.harness.campaigns.hunt.balancer import Picks
 from splitbrain.harness.campaigns.hunt.settings import Configuration, PromiseDraws, find_plan_option, label_option
 from splitbrain.harness.faults.schedule.episodes import find_episode
 from splitbrain.harness.interfaces.protocols import Counted
+from splitbrain.harness.interfaces.system import RANGE_READ
 from splitbrain.harness.plan import Setting
 from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.plan.plan import Fields
@@ -98,6 +99,7 @@ class SetupDraws:
         self._find_test = lru_cache(TESTS_CACHED)(self._resolve)
         self.chooses_workload = not {"workload", "operations"} & set(fixed_fields)
         self.supported = test.system.find_operations()
+        self._has_programs = self.supported is None
 
         is_judged_by_user = not JUDGING_FIELDS.isdisjoint(fields)
         self._promises = PromiseDraws(test, test.plan.options if is_judged_by_user else self._typed_options)
@@ -163,7 +165,10 @@ class SetupDraws:
             if self.supported is None or not self.chooses_workload:
                 is_supported = name == next(iter(self.tests))  # only the first one is drawn
             else:
-                is_supported = test.workload.find_needed(test.plan) <= self.supported
+                needed = test.workload.find_needed(test.plan)
+                if test.workload.reads_ranges and self._has_programs:
+                    needed |= {RANGE_READ}  # most programs with transactions know only steps on single keys
+                is_supported = needed <= self.supported
             if is_supported:
                 weights[Column(name="workload", value=name)] = WORKLOADS.get(name, OWN_WORKLOAD)
         return weights

@@ -1,5 +1,7 @@
 """A hunt on real nodes has few rounds, so it draws some combinations on purpose."""
 
+import pytest
+
 from splitbrain.harness.campaigns.hunt.rounds import RoundFacts
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.runs.promises import find_promised
@@ -52,3 +54,12 @@ def test_a_system_that_is_durable_only_alone_loses_power_there_after_its_mainten
     episodes = [fault.episode.partition("#")[0] for fault in second.faults if fault.episode]
     assert second.nodes == 1
     assert episodes[:3] == ["redis-rewrite-log", "redis-rewrite-log", "power-all"]
+
+
+@pytest.mark.parametrize("offered", [{"txn"}, {"txn", "range-read"}])
+def test_a_client_program_gets_ranges_only_if_it_says_that_it_reads_them(offered):
+    swarm = Swarm({"options": {"server": "true {data}", "client": "true"}})
+    swarm.learn(*swarm.draw(1, 20.0), RoundFacts(operations=1, supported=frozenset(offered)), is_decided=True)
+    workloads = {column.value for column in swarm.list_columns() if column.name == "workload"}
+    assert "txn" in workloads
+    assert ("ranges" in workloads) == ("range-read" in offered)

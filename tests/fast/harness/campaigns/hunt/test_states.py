@@ -8,7 +8,7 @@ from splitbrain.harness.campaigns.hunt.balancer import Balancer
 from splitbrain.harness.campaigns.hunt.crash_points import CrashPointCatalog
 from splitbrain.harness.campaigns.hunt.crashes import CrashDraws
 from splitbrain.harness.campaigns.hunt.faults import choose_kinds
-from splitbrain.harness.campaigns.hunt.rounds import BrokenPromise, RoundFacts
+from splitbrain.harness.campaigns.hunt.rounds import BrokenPromise, Draw, RoundFacts
 from splitbrain.harness.campaigns.hunt.states import LAGGED, SENT_SNAPSHOT, ReachedStates, find_states, name_crash
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.faults.schedule.episodes import LAG_WRITES, draw_episodes, find_episode
@@ -185,3 +185,15 @@ def test_the_states_that_no_round_reached_are_named():
         "No round reached these states: a server crashed during catch-up; a server crashed during stop."
     )
     assert not states.describe_unreached(["start"], has_followers=False)
+
+
+def test_a_single_node_crashes_where_its_start_empties_a_file_although_a_cluster_has_crashed_there():
+    draws = CrashDraws(KINDS, Balancer(), usual_nodes=3)
+    calls = [FileOperation("truncate", "log", 3, "start"), FileOperation("truncate", "log", 2)]
+    draws.catalog.learn([*calls, FileOperation("sync", "log", 500)], ())
+    for nodes in (3, 1):
+        crashes, _ = draws.choose(2, KINDS, ["kill-all"], [], nodes=nodes)
+        faults = draws.plan(crashes, 30.0, Streams(1).stream("crashes"))
+        happened = frozenset(fault.after.describe() for fault in faults)
+        assert "just after `log` is truncated during a start" in happened
+        draws.learn(Plan(nodes=nodes, faults=tuple(faults)), Draw(), RoundFacts(happened=happened))
