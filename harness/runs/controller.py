@@ -699,15 +699,16 @@ class Controller:
         if latest_write is None or not plan.quiet_s or not living:
             await asyncio.sleep(plan.quiet_s)
             return
-        limit_left_s = recovery_deadline_s - asyncio.get_running_loop().time()
+        has_limit = self.lifecycle.recovery.kind == "set"
+        limit_left_s = max(0.0, recovery_deadline_s - asyncio.get_running_loop().time())
         await wait_until_caught_up(
             living,
             self._create_probe_opener(cluster),
             latest_write,
             quiet_s=plan.quiet_s,
             timeout_s=plan.op_timeout_s,
-            recover_s=self._recover_s,
-            limit_left_s=limit_left_s if self.lifecycle.recovery.kind == "set" else 0.0,
+            recover_s=limit_left_s if has_limit else self._recover_s,
+            limit_left_s=limit_left_s if has_limit else 0.0,
         )
 
     async def _audit_finally(self, parts: _RunParts) -> None:

@@ -219,7 +219,9 @@ func (s *storage) fitLogToSnapshot() bool {
 	if agrees || first == s.snapshot.Index+1 {
 		return false
 	}
-	must(s.InmemStore.DeleteRange(first, last))
+	if last > 0 { // the library takes the index before 0 for the highest one
+		must(s.InmemStore.DeleteRange(first, last))
+	}
 	// The leader's next entries are compared with this one. It is never sent, because its predecessor is missing.
 	must(s.InmemStore.StoreLog(&raft.Log{Index: s.snapshot.Index, Term: s.snapshot.Term, Type: raft.LogNoop}))
 	return true
