@@ -403,13 +403,16 @@ def _stale_candidate(draw: FaultMaker) -> list[PlannedFault]:
 
 @_episode("stale-after-restart", "partition kill pause", needs_disk=True, nodes_min=QUORUM_NODES)
 def _stale_after_restart(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut a follower off, restart all nodes, and let it return just when the next leader is paused.
+    """After an election, cut a follower off and restart all nodes. It returns just when the next leader is paused.
 
-    If generations start again after the restart, the follower's old log looks newer than the others.
+    If generations start again after the restart, the follower's old log looks newer than the others. That takes the
+    election: without it, the old log may have only the first generation, too.
     """
-    behind = draw.fault("partition", VOTER, draw.elections(0.02, 0.3), until="last")
+    election = draw.fault("pause", "leader", draw.elections(0.1, 0.3), until="served")
+    caught_up_s = draw.elections(0.5, 1.0)
+    behind = draw.fault("partition", VOTER, draw.elections(0.02, 0.3), until="last", cue="lifted", at_s=caught_up_s)
     restart = draw.fault("kill", "all", draw.elections(0.05, 0.3), at_s=draw.elections(0.2, 0.5))
-    return [behind, restart, draw.replace_leader("pause", cue="lifted", at_s=draw.elections(2.5, 3.5))]
+    return [election, behind, restart, draw.replace_leader("pause", cue="lifted", at_s=draw.elections(2.5, 3.5))]
 
 
 # ── nodes lag, catch up and recover ──────────────────────────────────────────────────────────────────────────────────
