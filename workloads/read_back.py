@@ -38,10 +38,16 @@ Place = str | None
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """An operation that changes nothing, and the answer that settles it; None if every node is to be asked."""
+    """An operation that changes nothing.
+
+    Attributes:
+        expected: The answer that settles it; None if every node is to be asked.
+        takes_any_answer: Whether the first answer settles it, whatever it is.
+    """
 
     op: Op
     expected: Any = None
+    takes_any_answer: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +130,7 @@ class ReadBack:
         after = self
         if event.type == "ok":
             expected = read.question.expected
-            if expected is not None and event.value == expected:
+            if read.question.takes_any_answer or (expected is not None and event.value == expected):
                 favourites = {**self.favourites, thread: place}
                 return replace(self._end_question(thread), favourites=favourites, unanswered=0)
             read = replace(read, is_answered=True)

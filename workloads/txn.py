@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Final
 
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.transactions import Transactions
@@ -29,8 +29,11 @@ from splitbrain.workloads import messages
 from splitbrain.workloads.data import SLOW_MS, SLOW_TIMES_MS
 from splitbrain.workloads.keys import RotatingKeys, sort_naturally
 from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import ask_every_node
+from splitbrain.workloads.read_back import Question, read_back
 from splitbrain.workloads.roles import Roles, assign_roles
+
+KEYS_ON_EVERY_NODE: Final = 200
+"""How many keys the final reads ask each node for. With short-lived keys, all would take as long as the main phase."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,13 +148,15 @@ class TxnWorkload(Workload):
         return assign_roles(plan, with_readers=False)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Read every key that was written from every node."""
+        """Read every key that was written: the newest from every node, and each older one from one node."""
         written_keys: set[str] = set()
         for op in events:
             if op.process != NEMESIS and op.type == "invoke" and op.f == "txn":
                 written_keys.update(step[1] for step in op.value if step[0] in WRITES)  # a step is [f, key, value]
         reads = [Op(f="txn", value=[["r", key, None]]) for key in sort_naturally(written_keys)]
-        return ask_every_node(plan, reads)
+        older_count = len(reads) - KEYS_ON_EVERY_NODE
+        questions = [Question(read, takes_any_answer=number < older_count) for number, read in enumerate(reads)]
+        return read_back(plan, questions)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (Transactions(),)

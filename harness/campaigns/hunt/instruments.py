@@ -24,6 +24,8 @@ from splitbrain.harness.verdicts.verdict import FAILED
 
 TRACER: Final = "strace"
 FAKETIME: Final = "libfaketime"
+SHORTEST_S: Final = 15.0
+"""The waits within episodes are bounded by shares of the main phase, so a shorter one would change them."""
 BREAKS_SERVERS: Final = f"The servers fail under {TRACER}, which looks for crash points, and not without it."
 
 
@@ -44,7 +46,8 @@ def check_instruments(finished: FinishedRun, anomalies: Collection[str], context
     if finished.test.environment.is_simulated:
         return InstrumentCheck()
     instruments = []
-    plain = finished.plan
+    shortened = _shorten(finished.plan, finished.result.duration_ns / 1e9)
+    plain = shortened
     if plain.traces_files:
         instruments.append(TRACER)
         plain = without_tracer(plain)
@@ -75,9 +78,18 @@ def check_instruments(finished: FinishedRun, anomalies: Collection[str], context
     if TRACER in instruments and _have_only_servers_failed(finished) and repeats(replace(plain, watch_files=True)):
         return InstrumentCheck(BREAKS_SERVERS, blames_tracer=True)
     sentence = f"The servers ran with {names}. It did not repeat in one run without"
-    if plain.faults != finished.plan.faults or plain.nemesis != finished.plan.nemesis:
+    if plain.faults != shortened.faults or plain.nemesis != shortened.nemesis:
         sentence += ", which lacked the crash points or clock faults that need it"
     return InstrumentCheck(f"{sentence}.")
+
+
+def _shorten(plan: Plan, took_s: float) -> Plan:
+    """Return a plan whose main phase lasts no longer than a whole run of it did, which ended at its finding."""
+    length_s = max(took_s, SHORTEST_S)
+    if length_s >= plan.time_limit_s:
+        return plan
+    faults = None if plan.faults is None else tuple(fault for fault in plan.faults if fault.at_s < length_s)
+    return replace(plan, time_limit_s=round(length_s, 3), faults=faults)
 
 
 def without_tracer(plan: Plan) -> Plan:

@@ -150,3 +150,11 @@ def test_on_real_nodes_the_slowest_failed_writes_are_looked_for(monkeypatch):
     reads = REGISTER.final_reads(Plan(nodes=3, on="local"), events)
     history = simulate(clients(reads), lambda op: (op.ok(None), MS))
     assert {op.key for op in history} == {"w1", "w3"}
+
+
+def test_only_the_newest_keys_of_transactions_are_read_from_every_node(monkeypatch):
+    monkeypatch.setattr("splitbrain.workloads.txn.KEYS_ON_EVERY_NODE", 2)
+    main = [Op(process=0, f="txn", value=[["append", f"k{number}", 1]]) for number in range(8, 12)]
+    reads = clients(registry.load("workloads", "txn").final_reads(PLAN, main))
+    final = simulate(reads, lambda op: (op.fail("down") if op.node == "n1" else op.ok(op.value), MS), concurrency=2)
+    assert Counter(op.value[0][1] for op in final if op.type == "ok") == {"k8": 1, "k9": 1, "k10": 2, "k11": 2}

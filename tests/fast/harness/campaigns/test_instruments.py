@@ -17,13 +17,18 @@ GUARANTEES = {"servers": ("stability",), "logs": (), "durability": ("durability"
 TRACED = Plan(on="local", faults=(CRASH,))
 
 
-def finish(plan: Plan, checker: str) -> Stub:
+def finish(plan: Plan, checker: str, took_s: float = 1000) -> Stub:
     """A run in which this checker found an anomaly; a valid one for "", and one that was cut short for "cut"."""
     verdicts = [] if checker in ("", "cut") else [Stub(guarantees=GUARANTEES[checker], answer="invalid")]
     return Stub(
         plan=plan,
         test=Stub(environment=Stub(is_simulated=False), base_image=None),
-        result=Stub(outcome="violation" if verdicts else "valid", verdicts=verdicts, interrupted=checker == "cut"),
+        result=Stub(
+            outcome="violation" if verdicts else "valid",
+            verdicts=verdicts,
+            interrupted=checker == "cut",
+            duration_ns=took_s * 1e9,
+        ),
         anomalies=lambda: [Stub(identity="found") for _ in verdicts],
     )
 
@@ -47,6 +52,17 @@ def test_the_tracer_is_blamed_only_for_servers_that_fail_with_it_and_not_without
     check = check_instruments(finish(TRACED, first), {"found"}, context)
     assert words in check.sentence
     assert check.blames_tracer == blames_tracer
+
+
+def test_a_run_that_ended_at_its_finding_is_repeated_only_for_as_long(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(instruments, "resolve", lambda plan, base_image: plan)
+    repeated = []
+    context = Stub(cut_off_by="", execute_aside=lambda plan: repeated.append(plan) or finish(plan, ""))
+    faults = tuple(PlannedFault(kind="kill", at_s=at_s) for at_s in (5, 40))
+    traced = Plan(on="local", watch_files=True, time_limit_s=60, faults=faults)
+    check = check_instruments(finish(traced, "durability", took_s=20), {"found"}, context)
+    assert [(plan.time_limit_s, plan.faults) for plan in repeated] == [(20, faults[:1])]
+    assert check.sentence.endswith("It did not repeat in one run without.")
 
 
 def test_a_run_without_instruments_is_not_repeated() -> None:
