@@ -13,6 +13,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.client_examples import Example
+from splitbrain.workloads.convergence import find_patience_s, read_until_complete
 from splitbrain.workloads.keys import RotatingKeys, list_reads
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import ask_every_node
@@ -125,7 +126,10 @@ class ObjectWorkload(Workload):
         return Roles()
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        return ask_every_node(plan, list_reads(events, (self.change,)))
+        reads = list_reads(events, (self.change,))
+        if find_patience_s(plan):
+            return read_until_complete(plan, reads, events)
+        return ask_every_node(plan, reads)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return self.create_checkers()

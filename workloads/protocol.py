@@ -63,6 +63,11 @@ class Workload:
     is_audited: bool = False
     reads_ranges: bool = False
 
+    @property
+    def allows_further_writes(self) -> bool:
+        """Whether its writes may be sent again after the final reads, also to unused keys, to see if they work."""
+        return self.is_audited
+
     def find_needed(self, plan: Plan) -> frozenset[str]:
         """Find the operations that a system must have to run this plan."""
         return self.operations - self.optional_operations

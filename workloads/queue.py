@@ -147,6 +147,10 @@ def _find_missing(events: Sequence[Op]) -> frozenset[tuple[Any, bytes]]:
 class QueueWorkload(ObjectWorkload):
     """Ends by emptying the queues instead of reading them."""
 
+    @property
+    def allows_further_writes(self) -> bool:
+        return True
+
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Dequeue until nothing is left. Then ask every node whether it has more."""
         enqueued = Counter(op.key for op in events if op.f == "enqueue" and op.type == "invoke")

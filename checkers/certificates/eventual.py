@@ -7,8 +7,9 @@ The final reads stand for that moment. An anomaly has one of these rules:
     eventual:sum       a final read of a counter is not the sum of the acknowledged additions and some of the others
     eventual:invented  a read of a set, final or not, has an element whose addition had not begun
 
-Final reads are those that are marked so, or that began after the event "final-reads". The culprit of an anomaly is the
-read, and for a set the certificate names the `element`.
+Final reads are those that are marked so, or that began after the event "final-reads", unless a later read that
+succeeded was addressed to the same node. The culprit of an anomaly is the read, and for a set the certificate names
+the `element`.
 
 A verdict is valid if no read breaks a rule, and some final read ended after each acknowledged addition began. Its
 certificate lists the `final_reads`, and `counters` says whether the objects are counters or sets.
@@ -34,7 +35,7 @@ def verify_eventual(history: History, verdict: Verdict) -> Checks:
     mark = min(marks, default=len(history.events))
     objects = {}
     for key, ops in by_key(operations(history)).items():
-        objects[key] = _ReplicatedObject(ops, mark, history.header.initial)
+        objects[key] = _ReplicatedObject(ops, mark, history)
     if verdict.answer != "valid":
         return [partial(objects[json_of(anomaly.key)].check_anomaly, anomaly) for anomaly in verdict.anomalies]
     final_reads = sorted(read.invoke for replicated in objects.values() for read in replicated.final_reads)
@@ -50,11 +51,17 @@ def _elements(value: Any) -> set[bytes]:
 class _ReplicatedObject:
     """The additions to one set or counter that may have happened, and its reads that succeeded."""
 
-    def __init__(self, ops: Sequence[Operation], mark: int, initial: Any) -> None:
-        self.initial = initial
+    def __init__(self, ops: Sequence[Operation], mark: int, history: History) -> None:
+        self.initial = initial = history.header.initial
         self.adds = select(ops, "add", "increment")
         self.reads = select(ops, "read", kinds=["ok"])
-        self.final_reads = [op for op in self.reads if op.invoke > mark or op.is_marked_final]
+        late = {op: history.events[op.invoke].node for op in self.reads if op.invoke > mark}
+        repeated = set()
+        for op, node in late.items():
+            checkpoint()
+            if node and any(late[other] == node and other.invoke > op.response for other in late):
+                repeated.add(op)
+        self.final_reads = [op for op in self.reads if op.is_marked_final or (op in late and op not in repeated)]
         # By element: the event after which it may be in the set, and the event after which it must be.
         self.possible_after = dict.fromkeys(_elements(initial), -1)
         self.certain_after = dict(self.possible_after)

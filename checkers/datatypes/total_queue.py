@@ -115,7 +115,13 @@ class ExactlyOnce:
         summary = f"All of {acknowledged:,} acknowledged elements came out, or may have, and none twice."
         if self.allows_redelivery:
             summary = _summarize_deliveries(acknowledged, unaccounted, totals["duplicates"])
-        return Verdict(checker=name, answer="valid", summary=summary, counts=counts, certificate={"keys": matchings})
+        caveat = ""
+        if unaccounted:
+            caveat = f"{unaccounted:,} of {acknowledged:,} acknowledged elements may be lost"
+        certificate = {"keys": matchings}
+        return Verdict(
+            checker=name, answer="valid", summary=summary, counts=counts, caveat=caveat, certificate=certificate
+        )
 
 
 @dataclass(frozen=True)

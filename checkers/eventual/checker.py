@@ -25,7 +25,7 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict
 from splitbrain.checkers.core.wording import format_name
 from splitbrain.checkers.eventual import counters, sets
-from splitbrain.checkers.eventual.final_reads import describe_unread, find_unanswered, select_final
+from splitbrain.checkers.eventual.final_reads import describe_unread, find_unanswered, select_final, select_repeated
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History
@@ -98,6 +98,10 @@ class Eventual:
             counters=are_counters,
             final_reads=sorted(analysis.final_reads),
         )
+        if analysis.repeated_s and any(anomaly.name != "invented-element" for anomaly in analysis.anomalies):
+            repetition = f"The final reads were repeated for {analysis.repeated_s:.0f} s"
+            advice = f"{repetition}: if reads may lag longer, raise --recovery-limit."
+            return msgspec.structs.replace(verdict, advice=advice)
         if verdict.answer != "valid" or convergence_s is None:
             return verdict
         return msgspec.structs.replace(verdict, measures={"convergence_s": convergence_s})
@@ -111,6 +115,7 @@ class _ConvergenceAnalysis:
         inconclusive_reasons: Reasons why the history cannot be valid, even if it has no anomaly.
         lagging: Pairs of an acknowledged add and a later read that lags behind it.
         final_reads: The invocations of the final reads that succeeded.
+        repeated_s: The longest time for which the final reads of an object were repeated.
     """
 
     history: History
@@ -120,13 +125,19 @@ class _ConvergenceAnalysis:
     lagging: list[tuple[Call, Call]] = field(default_factory=list)
     final_reads: list[int] = field(default_factory=list)
     acknowledged_count: int = 0
+    repeated_s: float = 0.0
 
     def judge_object(self, calls: Sequence[Call]) -> None:
         history = self.history
         adds = [call for call in calls if call.f != "read"]
         reads = [call for call in calls if call.f == "read" and call.ok]
         final_attempts = select_final(history, (call for call in calls if call.f == "read"))
-        final_reads = [read for read in final_attempts if read.ok]
+        repeated = select_repeated(history, final_attempts)
+        replaced = {read.invoke for read in repeated}
+        final_reads = [read for read in final_attempts if read.ok and read.invoke not in replaced]
+        if repeated:
+            began_ns, ended_ns = (history.events[read.invoke].time or 0 for read in (repeated[0], final_reads[-1]))
+            self.repeated_s = max(self.repeated_s, (ended_ns - began_ns) / 1e9)
         self.final_reads += [read.invoke for read in final_reads]
         self.acknowledged_count += sum(add.ok for add in adds)
         reason = _explain_inconclusive(history, adds, final_attempts) or describe_unread(history, calls, final_reads)

@@ -1,4 +1,7 @@
-"""Finds the final reads: those marked `final?`, and in our own runs all after the event FINAL_READS."""
+"""Finds the final reads: those marked `final?`, and in our own runs all after the event FINAL_READS.
+
+Our runs repeat a final read that is incomplete. It then counts as an ordinary read.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +18,14 @@ def select_final(history: History, reads: Iterable[Call]) -> list[Call]:
     """Return the final ones among some reads, whatever their outcome."""
     start = next((op.index for op in history.fault_events if op.f == FINAL_READS), NEVER)
     return [read for read in reads if read.invoke > start or is_marked_final(history, read)]
+
+
+def select_repeated(history: History, final_reads: Sequence[Call]) -> list[Call]:
+    """Return those unmarked final reads of one object after which the same node was asked again, and answered."""
+    nodes = {read.invoke: history.events[read.invoke].node for read in final_reads}
+    last_starts = {nodes[read.invoke]: read.invoke for read in final_reads if read.ok and nodes[read.invoke]}
+    unmarked = [read for read in final_reads if not is_marked_final(history, read)]
+    return [read for read in unmarked if read.ok and read.response < last_starts.get(nodes[read.invoke], -1)]
 
 
 def find_unanswered(history: History, final_reads: Sequence[Call]) -> Call | None:

@@ -28,7 +28,7 @@ import numpy as np
 import numpy.typing as npt
 
 from splitbrain.checkers.core.wording import format_times
-from splitbrain.checkers.health import replicas
+from splitbrain.checkers.health import refusals, replicas
 from splitbrain.checkers.health.coverage import FIX_ERRORS, Activity, count_errors
 from splitbrain.checkers.health.exits import (
     describe_exit,
@@ -50,7 +50,7 @@ from splitbrain.harness.history.final_answers import (
     find_lapsed,
     served_side_by_side,
 )
-from splitbrain.harness.history.functions import CONSUMER_FUNCTIONS
+from splitbrain.harness.history.functions import CONSUMER_FUNCTIONS, WRITES
 from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL, Op
 from splitbrain.harness.history.operations import INFO, NEVER, OK
 from splitbrain.harness.history.profile import INFERRED, learn_profile, list_sightings, read_shard_leaders
@@ -100,6 +100,7 @@ class RecordedRun:
         servers: What the harness saw of the servers; None if that is missing or damaged.
         unread_logs: The nodes whose log could not be read.
         untested_promises: The declared promises that no checker judged, each with the options that would test it.
+        caveats: The `caveat` of each checker that found the history valid, and has one.
     """
 
     history: History
@@ -107,6 +108,7 @@ class RecordedRun:
     servers: Servers | None
     unread_logs: Sequence[str] = ()
     untested_promises: Mapping[str, str] = field(default_factory=dict)
+    caveats: Sequence[str] = ()
 
     @property
     def operations(self) -> Operations:
@@ -469,13 +471,23 @@ def _find_error(run: RecordedRun, fault: FaultWindow, verb: str) -> str:
 
 
 def _need_unrefuted_faults(run: RecordedRun) -> Iterator[Gap]:
-    refutations = [fault.refutation for fault in run.faults if fault.refutation]
-    if not refutations:
+    refuted = [fault for fault in run.faults if fault.refutation]
+    if not refuted:
         return
-    detail = refutations[0]
-    if len(refutations) > 1:
-        detail += f" The same holds for {format_count(len(refutations) - 1, 'more fault')}."
-    yield Gap(detail, "Check that the client names the node that really answered.")
+    first = refuted[0]
+    detail = first.refutation
+    if len(refuted) > 1:
+        detail += f" The same holds for {format_count(len(refuted) - 1, 'more fault')}."
+    if first.kind in run.plan.list_own_faults():
+        advice = (
+            f"Check own_faults.{first.kind}: `inject` must do what its `effect` says,"
+            " and `prove` must succeed only while that lasts."
+        )
+    elif first.facts.hits_network:
+        advice = "Look for another route between the nodes."
+    else:
+        advice = "Check that the client names the node that really answered."
+    yield Gap(detail, advice)
 
 
 def _need_affected_traffic(run: RecordedRun) -> Iterator[Gap]:
@@ -770,8 +782,8 @@ def _find_versions_apart(run: RecordedRun) -> Iterator[Gap]:
             return
         if len(idle_versions) == 1:
             [version] = idle_versions
-            refusals = np.count_nonzero(sent_to[version] & _select_undisturbed(run, node))
-            if refusals >= REFUSALS_MIN:
+            refusal_count = np.count_nonzero(sent_to[version] & _select_undisturbed(run, node))
+            if refusal_count >= REFUSALS_MIN:
                 shut_out_version = version
 
     detail = "The old and the new version never served side by side"
@@ -874,6 +886,27 @@ def _need_a_healthy_cluster(run: RecordedRun) -> Iterator[Gap]:
             yield Gap("The cluster served again, but did not report itself healthy.", is_tolerated=True)
         else:
             yield Gap("The cluster did not recover.", ADVICE_LOOK_OR_WAIT)
+
+
+def _need_writes_again(run: RecordedRun) -> Iterator[Gap]:
+    """A cluster that only reads has not recovered. Writes during faults show nothing, and a lock may just be taken."""
+    servers = run.servers
+    if servers is None or servers.wrote_again or servers.find_overruns("recovery"):
+        return  # further writes after the final reads have settled it
+    if not np.any(run.served & run.final):
+        return  # it does not even read
+    refused = [op for op in refusals.list_last_refused(run.history.events) if op.f in (*WRITES, "txn")]
+    tried_s = refusals.measure_undisturbed_s(refused, run.faults)
+    patience_s = max(PATIENCE_S, servers.recovery.seconds if servers.recovery else 0.0)
+    if len(refused) < refusals.REFUSALS_MIN or tried_s < patience_s:
+        return
+    since = f"after {(refused[0].time or 0) / 1e9:.1f} s"
+    detail = f"The cluster accepted no write {since}, although clients tried for {tried_s:.0f} s outside the faults."
+    own_faults = run.plan.list_own_faults()
+    if run.may_stay_down or any(refusals.may_end_writes(fault, own_faults) for fault in run.faults):
+        yield Gap(detail, is_tolerated=True, caveat=f"no write was accepted {since}")
+    else:
+        yield Gap(detail, "Look at the servers' logs, or raise --interval if they need longer to recover.")
 
 
 def _need_no_stalled_part(run: RecordedRun) -> Iterator[Gap]:
@@ -980,6 +1013,11 @@ def _note_untested_promises(run: RecordedRun) -> Iterator[Gap]:
         yield Gap(detail, is_tolerated=True, caveat=f"{name} was not checked")
 
 
+def _note_doubts_of_checkers(run: RecordedRun) -> Iterator[Gap]:
+    for caveat in run.caveats:
+        yield Gap(f"{caveat.capitalize()}.", is_tolerated=True, caveat=caveat)
+
+
 # ── the table ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
@@ -991,7 +1029,7 @@ NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
         _need_affected_traffic,
         _need_operations_during_faults,
     ),
-    "plan": (_note_untested_promises, _note_skipped_faults, _note_faults_without_proof),
+    "plan": (_note_untested_promises, _note_skipped_faults, _note_faults_without_proof, _note_doubts_of_checkers),
     "leader": (_note_an_unchanged_leader,),
     "nodes": (_need_several_nodes,),
     "sessions": (_need_hops,),
@@ -1001,6 +1039,7 @@ NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
         _need_the_whole_history,
         _need_final_reads,
         _need_a_healthy_cluster,
+        _need_writes_again,
         _need_no_stalled_part,
     ),
     "replicas": (_need_equal_replicas,),

@@ -7,6 +7,10 @@ clock. If the environment can count the servers' own encounters, the event that 
 
 If no server ran into the fault, but it was too short to expect that, the event has `"unmet": true` instead.
 
+A *bystander* is a service that clients do not call and faults do not aim at. It may be on the way of every request, or
+only collect metrics. If all packets that met a fault were from or to one, the event has `"only_bystanders": true`, and
+`history/fault_effects.py` looks whether the clients felt the fault.
+
 Limits: overlapping link faults share one count. If a server is down when the fault is lifted, the fault may have killed
 it, so a count of zero is not reported.
 """
@@ -19,6 +23,7 @@ from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import on_each_node
+from splitbrain.harness.history.faults import ONLY_BYSTANDERS
 from splitbrain.harness.interfaces.protocols import Cluster
 
 GRACE_S: Final = 1.0
@@ -48,11 +53,20 @@ class CountsConnectionPackets(Protocol):
         """Return how many packets of established TCP connections the active faults have dropped or queued."""
 
 
+@runtime_checkable
+class CountsByNode(Protocol):
+    """A network that knows between which nodes the packets went."""
+
+    def counting_without(self, nodes: Set[str]) -> CountsEncounters:
+        """Return a counter that ignores the packets from and to these nodes."""
+
+
 class EncounterResult(NamedTuple):
     """Whether a fault reached the servers. `reached` is None if it did not, but was too short to expect that."""
 
     reached: bool | None
     evidence: str
+    only_bystanders: bool = False
 
 
 class Encounters:
@@ -60,10 +74,15 @@ class Encounters:
 
     Args:
         needs: The fault's `FaultKind.needs`, which select the fault interface to ask.
+        bystanders: Their packets are told from those of the other nodes.
     """
 
-    def __init__(self, cluster: Cluster, needs: Set[str]) -> None:
+    def __init__(self, cluster: Cluster, needs: Set[str], bystanders: Set[str] = frozenset()) -> None:
         self._interface = _find_counting_interface(cluster, needs)
+        self._of_others: Encounters | None = None
+        if bystanders and isinstance(self._interface, CountsByNode):
+            self._of_others = Encounters(cluster, needs)
+            self._of_others._interface = self._interface.counting_without(bystanders)
         self._cluster = cluster
         self._is_disk_fault = "disks" in needs
         self._count_at_start: int | None = None
@@ -77,6 +96,8 @@ class Encounters:
         else:
             self._count_at_start = await self._read_count(nodes)
         self._injected_s = asyncio.get_running_loop().time()
+        if self._of_others is not None:
+            await self._of_others.start_counting(nodes)
 
     async def find_result(self, nodes: Sequence[str]) -> EncounterResult | None:
         """Find out whether the fault, which is about to be lifted, reached the servers; None if that is unknown."""
@@ -98,9 +119,19 @@ class Encounters:
             count = await self._count_connection_packets()
 
         if count > 0:
-            return EncounterResult(reached=True, evidence=self._interface.encounter.format(f"{count:,}"))
+            evidence = self._interface.encounter.format(f"{count:,}")
+            return EncounterResult(
+                reached=True, evidence=evidence, only_bystanders=await self._has_spared_others(nodes)
+            )
         reached = None if self._is_early() else False
         return EncounterResult(reached=reached, evidence=self._interface.no_encounter)
+
+    async def _has_spared_others(self, nodes: Sequence[str]) -> bool:
+        """Whether there are bystanders, and no packet between the other nodes is known to have met the fault."""
+        if self._of_others is None:
+            return False
+        result = await self._of_others.find_result(nodes)
+        return result is None or not result.reached
 
     async def _count_connection_packets(self) -> int:
         """Count the servers' packets that met the fault during our probes. TCP may not resend them before it ends."""
@@ -147,6 +178,8 @@ def with_evidence(value: Mapping[str, Any], result: EncounterResult) -> dict[str
         extended["unmet"] = True
     else:
         extended["reached"] = result.reached
+    if result.only_bystanders:
+        extended[ONLY_BYSTANDERS] = True
     evidence = value.get("evidence", [])
     if isinstance(evidence, str):
         evidence = [evidence]

@@ -222,7 +222,7 @@ class FaultNemesis:
                 return op.fail(f"in-force: {rival.name} is not lifted yet")
 
         # Inject, and begin to count how often the servers run into the fault.
-        encounters = Encounters(self._cluster, runner.kind.needs)
+        encounters = Encounters(self._cluster, runner.kind.needs, self._find_bystanders(runner))
         completion = await runner.inject(op, view)
         if runner.active is None:
             return completion
@@ -242,6 +242,13 @@ class FaultNemesis:
         roles_hit = [cluster_status.role(node, roles.get(OLD_LEADER)) for node in completion.value["nodes"]]
         value = {**completion.value, "roles": roles_hit, "phase": cluster_status.phase(lifted_ago_s)}
         return replace(completion, value=value)
+
+    def _find_bystanders(self, runner: FaultRunner) -> set[str]:
+        """Return the services that clients do not call, and that neither the plan nor this fault aims at."""
+        planned = runner.context.planned
+        named = {*runner.context.target.split(","), *(end for cut in planned.cuts or () for end in cut)}
+        services = self._plan.find_services()
+        return {node for node, service in services.items() if not service.is_called and not service.is_hit} - named
 
     async def _lift(self, runner: FaultRunner, op: Op, others: Sequence[FaultRunner]) -> Op:
         """Lift the fault, and record whether the servers ran into it, if that can be counted."""

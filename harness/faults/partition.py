@@ -149,6 +149,8 @@ class Partition:
             return shape_from_cuts(cuts, self.nodes)
         shape = context.planned.partition
         is_random = context.target == "random"
+        if context.plan.services and len(context.plan.hit_nodes()) < len(self.nodes):
+            is_random = False  # the shape would choose among all nodes, and faults may aim only at some
         if shape == "auto":
             shape = "random-halves" if is_random else "isolate"
         if is_random:  # leaves the choice to the shape

@@ -3,6 +3,7 @@
 - A node that is dead or paused sends no answers. So a successful operation that such a node took and answered while
   the fault was certainly in force refutes the fault's evidence.
 - A server that has exited is "stopped" after a kill, too. Such a kill hit nothing.
+- Packets of bystanders show that a fault reached the system only if the clients felt it, by errors or slow answers.
 
 `checkers/health/evidence.py` decides what that means for the run.
 
@@ -14,28 +15,70 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Final
 
 import numpy as np
+import numpy.typing as npt
 
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.operations import OK
+from splitbrain.harness.history.operations import FAIL, OK
 from splitbrain.harness.history.servers import SERVER, ServerExit
+
+SLOW_PERCENTILE: Final = 90
+SLOWDOWN_FACTOR: Final = 3
+SLOWDOWN_MIN_NS: Final = 10_000_000
+"""Clients felt a fault if that percentile of their latencies grew by the factor, and by this much more."""
+ORDINARY_REFUSALS: Final = ("mismatch", "empty")
+UNFELT: Final = "only packets of services that are neither called nor hit met it, and the clients felt nothing"
 
 
 def assess_faults(history: History, exits: Sequence[ServerExit] = ()) -> list[FaultWindow]:
     """Return the faults of a history in order of injection, and mark those that were refuted or hit nothing."""
     faults = []
-    for fault in fault_windows(history.fault_events, history.header.fault_kinds):
+    windows = fault_windows(history.fault_events, history.header.fault_kinds)
+    for fault in windows:
         refutation = _find_refutation(history, fault)
         if refutation:
             faults.append(replace(fault, refutation=refutation, evidence=(*fault.evidence, refutation)))
         elif exits and _has_hit_nothing(history, fault, exits):
             sentence = f"{', '.join(fault.nodes)} had exited already"
             faults.append(replace(fault, hit_nothing=True, evidence=(sentence, *fault.evidence)))
+        elif fault.only_bystanders and not _was_felt(history, fault, windows):
+            faults.append(replace(fault, reached=False, is_unmet=True, evidence=(*fault.evidence, UNFELT)))
         else:
             faults.append(fault)
     return faults
+
+
+def _was_felt(history: History, fault: FaultWindow, faults: Sequence[FaultWindow]) -> bool:
+    """Whether an operation went wrong during a fault, or the answers were far slower than outside all faults."""
+    operations = history.operations
+    during = _select_overlapping(history, fault)
+    for row in np.flatnonzero(during & (operations.status != OK)).tolist():
+        if operations.status[row] != FAIL:
+            return True
+        if not (history.events[int(operations.completion[row])].error or "").startswith(ORDINARY_REFUSALS):
+            return True
+
+    succeeded = operations.status == OK
+    undisturbed = ~np.any([_select_overlapping(history, other) for other in faults], axis=0)
+    latencies_ns = operations.response_ns - operations.invoke_ns
+    during_ns = latencies_ns[succeeded & during]
+    usual_ns = latencies_ns[succeeded & undisturbed]
+    if not len(during_ns) or not len(usual_ns):
+        return False
+    limit_ns = SLOWDOWN_FACTOR * np.percentile(usual_ns, SLOW_PERCENTILE) + SLOWDOWN_MIN_NS
+    return bool(np.percentile(during_ns, SLOW_PERCENTILE) > limit_ns)
+
+
+def _select_overlapping(history: History, fault: FaultWindow) -> npt.NDArray[np.bool_]:
+    """Select the operations that ran while a fault may have been in force. The result has shape (operations,)."""
+    operations = history.operations
+    has_ended_before = (operations.completion >= 0) & (operations.completion < fault.start_index)
+    stop_index = len(history.events) if fault.stop_index is None else fault.stop_index
+    overlapping: npt.NDArray[np.bool_] = ~has_ended_before & (operations.invoke <= stop_index)
+    return overlapping
 
 
 def _has_hit_nothing(history: History, fault: FaultWindow, exits: Sequence[ServerExit]) -> bool:

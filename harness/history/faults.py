@@ -33,6 +33,8 @@ NOT_DONE: Final = frozenset({"no-target", "nothing-to-cut", "unknown-fault"})
 NOTHING_TO_LIFT: Final = "nothing-to-lift"
 WITHOUT_PROOF: Final = "without_proof"
 """The field of an injection that is true if its only evidence is the success of the user's command."""
+ONLY_BYSTANDERS: Final = "only_bystanders"
+"""The field of a lifting that is true if only the packets of bystanders met the fault (`faults/encounters.py`)."""
 
 
 @dataclass(frozen=True)
@@ -57,6 +59,7 @@ class FaultWindow:
         reached: Whether the servers ran into it; None if that isn't counted (`harness.faults.encounters`).
         is_unmet: Whether the servers' encounters with it were counted, and there was none. If it was too short to
             expect one, `reached` is None all the same.
+        only_bystanders: Whether all packets that met it were from or to services that are neither called nor hit.
         lifting_ns: When the first attempt to lift it began; 0 if there was none.
         hit_nothing: Whether the servers that it was to end or to pause had all exited already.
         certain_from, certain_until: It was certainly in force between these two events: the completion of the
@@ -85,6 +88,7 @@ class FaultWindow:
     program: str = ""
     crash_point: str = ""
     is_unmet: bool = False
+    only_bystanders: bool = False
     lifting_ns: int = 0
     hit_nothing: bool = False
     stored_facts: FaultFacts | None = None
@@ -227,6 +231,7 @@ class _WindowBuilder:
             lifted_proven=op.type == "ok" and fields.get("proven") is True,
             lifting_ns=window.lifting_ns or invocation.time or 0,
             is_unmet=fields.get("unmet") is True or reached is False,
+            only_bystanders=fields.get(ONLY_BYSTANDERS) is True,
             certain_until=window.certain_until or invocation.index,
             reached=reached,
             refutation=_read_text(fields, "refutation"),

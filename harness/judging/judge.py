@@ -100,6 +100,7 @@ def _sum_up_run(history: History, verdicts: Sequence[Verdict], run: RunFacts) ->
         servers=run.servers,
         unread_logs=run.unread_logs,
         untested_promises=run.untested_promises,
+        caveats=list(dict.fromkeys(verdict.caveat for verdict in verdicts if verdict.caveat)),
     )
 
     # A server that is still loading may say that the data does not exist, and serve a read later.

@@ -76,6 +76,7 @@ from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.quiet_period import ask_node, wait_until_caught_up
 from splitbrain.harness.runs.server_watch import ServerWatch, any_final_read_succeeded
 from splitbrain.harness.runs.upgrade import RollingUpgrade
+from splitbrain.workloads.convergence import find_patience_s
 
 if TYPE_CHECKING:
     from splitbrain.workloads.protocol import Workload
@@ -243,7 +244,7 @@ class Controller:
         """Run the phases from "set up" to "final reads"."""
         self._enter_phase("set up")
         script = self._build_fault_script(streams)
-        servers = ServerWatch(self.system, cluster)
+        servers = ServerWatch(self.system, cluster, self.plan.list_own_faults())
         election_pattern = self.system.events.get(ELECTED, "") if script.follows_system else ""
         # This comes before the wait, so that it sees the first election in the logs.
         leaders = Leaders(cluster, servers.cluster_status, election_pattern)
@@ -304,7 +305,7 @@ class Controller:
                 if self.driver is None:
                     self.exact = build_exact_plan(self.plan, faults, recorder.events, final_index)
                 ask = partial(ask_node, self._create_probe_opener(cluster), timeout_s=self.plan.op_timeout_s)
-                may_write = self._is_real and self.workload.is_audited and not self.violation
+                may_write = self._is_real and self.workload.allows_further_writes and not self.violation
                 await servers.record_final_states(recorder, None if self.driver else ask, may_write=may_write)
             if not self._is_real:
                 await self._audit_finally(parts)
@@ -731,7 +732,8 @@ class Controller:
             reads = self.workload.final_reads(plan, recorder.events)
 
         time_is_up = asyncio.Event()
-        reason = f"they were stopped after {FINAL_READS_S:g} s"
+        limit_s = FINAL_READS_S + find_patience_s(plan)
+        reason = f"they were stopped after {limit_s:g} s"
 
         def stop_if_in_vain() -> None:
             nonlocal reason
@@ -740,7 +742,7 @@ class Controller:
                 time_is_up.set()
 
         loop = asyncio.get_running_loop()
-        timers = [loop.call_later(FINAL_READS_S, time_is_up.set)]
+        timers = [loop.call_later(limit_s, time_is_up.set)]
         if self._is_real:
             timers.append(loop.call_later(DEAD_READS_S, stop_if_in_vain))
         try:

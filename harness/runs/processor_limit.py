@@ -29,8 +29,11 @@ from dataclasses import dataclass
 from types import FrameType
 from typing import Final
 
+from msgspec.structs import replace
+
 from splitbrain.harness.base import clock, output
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads.convergence import find_patience_s
 
 SAFETY_FACTOR: Final = 4.0
 """A run may take this many times as long as expected."""
@@ -63,7 +66,8 @@ def choose_limit_s(plan: Plan, slowness: float = DEFAULT_SLOWNESS) -> float:
         slowness: The processor time of a run on this machine, as a multiple of `estimate_cost_s`. A caller that has
             measured it gets a tighter limit.
     """
-    return max(SHORTEST_LIMIT_S, SAFETY_FACTOR * slowness * estimate_cost_s(plan))
+    longest = replace(plan, quiet_s=plan.quiet_s + find_patience_s(plan))  # final reads may be repeated
+    return max(SHORTEST_LIMIT_S, SAFETY_FACTOR * slowness * estimate_cost_s(longest))
 
 
 @dataclass

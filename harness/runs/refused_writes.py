@@ -2,7 +2,7 @@
 
     write → ok   kill   write → fail, write → fail, …   heal   final reads → ok   further writes → fail
 
-Faults may explain every refusal in the history, however many there are. So only these further writes are evidence.
+Faults may explain every refusal in the history, however many there are. So these further writes are the best evidence.
 They come after the final reads, and are not recorded.
 """
 
@@ -13,13 +13,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from itertools import count
 from typing import Final
 
-from splitbrain.checkers.health.coverage import MISMATCH
-from splitbrain.harness.history.functions import may_write
+from splitbrain.checkers.health.refusals import REFUSALS_MIN, is_write, list_last_refused
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.runs.replicas import FIRST_MARK, Changes
 
-REFUSALS_MIN: Final = 10
-"""How many writes in a row must have gone wrong at the end of the history."""
 ROUNDS_MIN: Final = 3
 """How often each node is asked, even if the time is up."""
 POLL_S: Final = 0.5
@@ -27,44 +24,26 @@ FIRST_KEY: Final = FIRST_MARK + 1_000_000
 """Beyond the marks of the audits."""
 
 
-def list_last_refused(events: Sequence[Op]) -> list[Op]:
-    """List the invocations of the writes that failed or stayed unclear after the last one that was accepted."""
-    running: dict[int | str, Op] = {}
-    refused: list[Op] = []
-    for event in events:
-        if event.type == "invoke":
-            running[event.process] = event
-            continue
-        invocation = running.pop(event.process, None)
-        if invocation is None or not may_write(invocation) or _is_mismatch(event):
-            continue
-        if event.type == "ok":
-            refused.clear()
-        else:
-            refused.append(invocation)
-    return refused
-
-
 async def wait_for_a_write(
     events: Sequence[Op], nodes: Sequence[str], ask: Callable[[str, Op], Awaitable[Op]], deadline_s: float
-) -> list[Op]:
+) -> list[Op] | None:
     """Write through every node until one accepts, if the history ends with refusals of writes that used to work.
 
     Args:
-        events: The history of a workload that `is_audited`.
+        events: The history of a workload that `allows_further_writes`.
         deadline_s: On the event loop's clock.
 
     Returns:
-        The completions of the last attempts if none was accepted; else [].
+        The completions of the last attempts if none was accepted; [] if one was; None if there was no reason to try.
     """
     refused = list_last_refused(events)
     if len(refused) < REFUSALS_MIN:
-        return []
+        return None
     changes = Changes(by_element=False)
-    for event in events:
+    for event in filter(is_write, events):
         changes.on_event(event)
     if changes.example is None:
-        return []
+        return None
 
     # A write may be refused because its key is new, or because it is a repetition. So both kinds are tried.
     repetition = Op(f=refused[-1].f, key=refused[-1].key, value=refused[-1].value)
@@ -83,8 +62,3 @@ async def wait_for_a_write(
             return completions
         rounds += 1
         await asyncio.sleep(POLL_S)
-
-
-def _is_mismatch(completion: Op) -> bool:
-    """A compare-and-set that finds another value is not refused, but neither does it show that writes work."""
-    return completion.type == "fail" and (completion.error or "").startswith(MISMATCH)

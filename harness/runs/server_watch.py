@@ -15,6 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.checkers.health.exits import find_excuse, may_stay_down
+from splitbrain.checkers.health.refusals import may_end_writes
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import passwords
 from splitbrain.harness.base.errors import InfrastructureError, SetupError, StoreError
@@ -62,11 +63,15 @@ AskNode = Callable[[str, Op], Awaitable[Op]]
 class ServerWatch:
     """Collects the exits of servers, their states at the end of the run, and which nodes were seen to lead.
 
+    Args:
+        own_faults: The kinds of faults that the plan declares by its own commands.
+
     Attributes:
         dead: The nodes whose server will not come back. It is kept up to date while `finding_dead` is active.
     """
 
-    def __init__(self, system: System, cluster: Cluster) -> None:
+    def __init__(self, system: System, cluster: Cluster, own_faults: Collection[str] = ()) -> None:
+        self._own_faults = own_faults
         self.dead: frozenset[str] = frozenset()
         self._system = system
         self._cluster = cluster
@@ -78,6 +83,7 @@ class ServerWatch:
         self._overruns: list[Overrun] = []
         self._late: list[str] = []
         self._stalled = ""
+        self._wrote_again = False
         self._leaders: list[str] = []
         self._states: dict[str, str] = {}
         self._last_lines: dict[str, str] = {}
@@ -182,7 +188,7 @@ class ServerWatch:
             """Whether dead servers explain why the others don't serve, or have decided the run already."""
             return self.lacks_majority or (has_failed and bool(self.dead))
 
-        if self._cluster.processes is not None and self._cluster.list_exits() is not None:
+        if self._sees_states:
             for node in self._cluster.nodes:
                 with suppress(InfrastructureError, TimeoutError):  # the missing state is a gap in the evidence
                     state = await self._read_state(node)
@@ -192,9 +198,10 @@ class ServerWatch:
 
         if ask is not None:
             await self._wait_for_service(recorder.events, ask, deadline_s, is_in_vain)
-        if RUNNING in self._states.values() and any_final_read_succeeded(recorder.events):
-            await self._wait_until_all_parts_work(deadline_s, is_in_vain)
-            if ask is not None and may_write and has_recovered and not has_failed:
+        if any_final_read_succeeded(recorder.events):
+            if RUNNING in self._states.values():
+                await self._wait_until_all_parts_work(deadline_s, is_in_vain)
+            if ask is not None and may_write and not has_failed and not self._overruns:
                 await self._wait_for_writes(recorder.events, ask, deadline_s)
         if self._leaders:  # note who leads at the end
             with suppress(InfrastructureError, TimeoutError):
@@ -213,6 +220,7 @@ class ServerWatch:
             overruns=(*self._cluster.list_slow_stops(), *self._overruns),
             late=tuple(sorted(self._late)),
             stalled=self._stalled,
+            wrote_again=self._wrote_again,
             are_nodes_assumed=self._system.are_nodes_assumed(),
             leaders=tuple(self._leaders),
             only_leader_answers=self._system.only_leader_answers,
@@ -221,6 +229,11 @@ class ServerWatch:
         )
         with suppress(StoreError):  # the history may still show a violation
             run.write(FILE, msgspec.json.format(msgspec.json.encode(servers), indent=1) + b"\n")
+
+    @property
+    def _sees_states(self) -> bool:
+        """Whether the environment can tell if a server runs."""
+        return self._cluster.processes is not None and self._cluster.list_exits() is not None
 
     def _list_exits(self) -> tuple[ServerExit, ...] | None:
         """Return the exits since the history began, in order; None if the environment cannot see exits."""
@@ -239,7 +252,7 @@ class ServerWatch:
         return len(recent_exits) >= REPEATED_EXITS
 
     async def _update_dead(self, nodes: Collection[str]) -> None:
-        if self._cluster.processes is None or self._cluster.list_exits() is None:
+        if not self._sees_states:
             return
         for node in sorted(nodes):
             with suppress(InfrastructureError, TimeoutError):  # whoever needs an unreachable node reports it
@@ -341,15 +354,14 @@ class ServerWatch:
 
     async def _wait_for_writes(self, events: Sequence[Op], ask: AskNode, deadline_s: float) -> None:
         """Note an overrun if an intact cluster serves reads, but no longer accepts a write."""
-        nodes = self._cluster.nodes
-        faults = [fault.facts for fault in fault_windows([op for op in events if op.process == NEMESIS])]
-        if any(facts.damage != "none" or facts.voids_promises for facts in faults):
-            return  # to serve only reads is a right answer to damage
-        if any(self._states.get(node) != RUNNING for node in nodes):
+        faults = fault_windows([op for op in events if op.process == NEMESIS])
+        if any(may_end_writes(fault, self._own_faults) for fault in faults):
             return
-        errors = [
-            refusal.error or "" for refusal in await wait_for_a_write(events, self._cluster.called, ask, deadline_s)
-        ]
+        if self._sees_states and any(self._states.get(node) != RUNNING for node in self._cluster.nodes):
+            return
+        refusals = await wait_for_a_write(events, self._cluster.called, ask, deadline_s)
+        self._wrote_again = refusals == []
+        errors = [refusal.error or "" for refusal in refusals or ()]
         if not errors or any(error.startswith(CLIENT_ERRORS) for error in errors):
             return
         waited_s = asyncio.get_running_loop().time() - self._recovery_began_s

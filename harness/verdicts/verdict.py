@@ -221,6 +221,8 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
         counts: Named whole numbers (ops checked, keys decided, ...).
         measures: Named real numbers, units in the name (`unavailable_s_max`).
         reason: For "unknown": why, and how much was decided.
+        caveat: For "valid": a doubt that belongs in the headline of a run, as a clause that can follow "but".
+        advice: For "invalid": a sentence that names the option to change if the test has asked for too much.
         certificate: For "valid": JSON data that the verifier replays (per key a linearization, ...); may be large.
         not_rechecked: How much of the certificate was re-checked ("re-checked 12 of 40 keys"), or why nothing was; ""
             if all of it was, or if there is nothing to re-check.
@@ -244,6 +246,8 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     counts: dict[str, int] = msgspec.field(default_factory=dict)
     measures: dict[str, float] = msgspec.field(default_factory=dict)
     reason: str = ""
+    caveat: str = ""
+    advice: str = ""
     certificate: dict[str, Any] = msgspec.field(default_factory=dict)
     not_rechecked: str = ""
     is_refuted: bool = False

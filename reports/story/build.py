@@ -136,8 +136,10 @@ def build_story(result: Result, sources: StorySources) -> Story:
             relations = _relate(smallest.example, result, sources, history, nodes)
         story = _tell_example(relations, smallest.text, groups[0], result, history)
         story = with_services(replace(story, headline=smallest.headline or story.headline), relations)
+    advice = [sanitize(verdict.advice) for verdict in result.verdicts if verdict.answer == "invalid" and verdict.advice]
     return replace(
         story,
+        explanation=" ".join([story.explanation, *advice]).strip(),
         why=_explain_group(result, groups[0]),
         tried=tuple(sanitize(sentence) for sentence in sources.tried),
         forced_kills=_list_forced_kills(result, sources),

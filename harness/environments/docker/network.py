@@ -18,8 +18,8 @@ import json
 import re
 import secrets
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Mapping, Sequence, Set
+from dataclasses import dataclass, replace
 from typing import Any, Final, Literal
 
 import msgspec
@@ -33,6 +33,7 @@ from splitbrain.harness.environments.docker.rules import (
     LinkFaults,
     count_established_packets,
     count_fault_packets,
+    drop_rules_for,
     find_blocked,
     find_traffic,
     format_ipv6_rules,
@@ -187,6 +188,16 @@ class IptablesNet(CountsPackets):
         outputs = await self._check_on_all(self._control.nodes, SAVE)
         return sum(map(count_fault_packets, outputs))
 
+    def counting_without(self, nodes: Set[str]) -> PacketsWithout:
+        return PacketsWithout(self, nodes)
+
+    async def read_rules_without(self, nodes: Set[str]) -> list[str]:
+        """Return what SAVE prints on each of the other nodes, without the rules for packets from these."""
+        addresses = await self._find_addresses()
+        left_out = [address for node in nodes for address in addresses[node]]
+        outputs = await self._check_on_all([node for node in self._control.nodes if node not in nodes], SAVE)
+        return [drop_rules_for(saved, left_out) for saved in outputs]
+
     async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Cut]:
         nodes = sorted(destinations)
         outputs = await self._check_on_all(nodes, SAVE)
@@ -272,6 +283,20 @@ class IptablesNet(CountsPackets):
         for source, destination in sorted(faults.links()):
             if not {source, destination} <= known:
                 raise InfrastructureError(f"The link {source}→{destination} cannot be cut: there are no such nodes.")
+
+
+@dataclass(frozen=True)
+class PacketsWithout(CountsPackets):
+    """Counts as the net does, but no packets from or to the nodes that are `left_out`."""
+
+    net: IptablesNet
+    left_out: Set[str]
+
+    async def count_encounters(self, nodes: Sequence[str]) -> int:
+        return sum(map(count_fault_packets, await self.net.read_rules_without(self.left_out)))
+
+    async def count_connection_packets(self) -> int:
+        return sum(map(count_established_packets, await self.net.read_rules_without(self.left_out)))
 
 
 def parse_ip_addresses(output: str) -> list[str]:

@@ -15,7 +15,7 @@ packets of one new connection would each count as new, and all but the first wou
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -65,6 +65,15 @@ def count_fault_packets(saved: str) -> int:
     # A RETURN rule belongs to no fault: it only counts the traffic that passes.
     counters = re.findall(rf"^\[(\d+):\d+\] -A {CHAIN} (?!.* -j RETURN$)", saved, re.MULTILINE)
     return sum(map(int, counters))
+
+
+def drop_rules_for(saved: str, addresses: Collection[str]) -> str:
+    """Remove the rules for these source addresses from the output of SAVE.
+
+    >>> drop_rules_for("[12:720] -A SPLITBRAIN -s 172.18.0.2/32 -j DROP", ["172.18.0.2"])
+    ''
+    """
+    return "\n".join(line for line in saved.splitlines() if not any(f" -s {each}/" in line for each in addresses))
 
 
 def find_blocked(saved: str) -> set[str]:

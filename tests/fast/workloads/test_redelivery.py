@@ -1,6 +1,7 @@
 """A queue that promises at-least-once may deliver again and late, but must not lose anything."""
 
 import json
+import re
 from collections import Counter
 
 import pytest
@@ -121,6 +122,27 @@ def test_the_drain_empties_a_queue_that_often_looks_empty(monkeypatch):
     monkeypatch.setattr(type(SYSTEM), "client", lambda *_: queues)
     assert run_plan(PLAN | {"time_limit_s": 3}).result.outcome == "valid"
     assert not any(queues.queues.values())
+
+
+class ForgetfulQueues(ShyQueues):
+    """The first dequeue that finds an element takes it, and times out."""
+
+    has_timed_out = False
+
+    async def invoke(self, op):
+        answer = await super().invoke(op)
+        if op.f == "dequeue" and answer.value is not None and not self.has_timed_out:
+            self.has_timed_out = True
+            return op.info("timeout")
+        return answer
+
+
+def test_the_headline_says_if_only_indeterminate_dequeues_explain_an_element(monkeypatch):
+    queues = ForgetfulQueues()
+    monkeypatch.setattr(type(SYSTEM), "client", lambda *_: queues)
+    result = run_plan(PLAN).result
+    assert result.outcome == "valid"
+    assert re.search(r" 1 of \d+ acknowledged elements may be lost", result.headline)
 
 
 def test_the_promise_chooses_the_queue_and_judges_no_order():

@@ -6,6 +6,8 @@ A history is eventually consistent if each read can be given a set of additions 
 - none of them failed, or began after the read ended,
 - a final read sees all that were acknowledged before it began, and of a set all that an earlier, ordinary read saw.
 
+A final read that was repeated with success at its node is an ordinary one.
+
 The oracle tries every such choice. Source: Burckhardt, "Principles of eventual consistency" (2014), on visibility.
 """
 
@@ -35,6 +37,7 @@ class AddOrRead:
     end: float = inf
     outcome: str = "info"
     result: Any = None
+    node: str | None = None
 
 
 def list_calls(events):
@@ -47,6 +50,7 @@ def list_calls(events):
             in_final_phase = True
         elif op.type == "invoke":
             call = AddOrRead(f=op.f, argument=op.value, start=op.index, is_final=op.final or in_final_phase)
+            call.node = op.node
             running[op.process] = call
             calls.append(call)
         elif op.type != "info":
@@ -54,6 +58,10 @@ def list_calls(events):
             call.end = op.index
             call.outcome = op.type
             call.result = op.value
+    answered = [call for call in calls if call.node and call.outcome == "ok"]
+    for earlier, later in product(answered, repeat=2):
+        if earlier.node == later.node and earlier.end < later.start:
+            earlier.is_final = False
     return calls
 
 
@@ -144,7 +152,8 @@ def make_history(seed, *, is_counter):
         if kind == "add":
             record(process=process, f="add", value=random.randint(smallest_argument, 4))
         else:
-            record(process=process, f="read", final=kind == "final" and not has_marker)
+            node = random.choice((None, "n1", "n1", "n2")) if kind == "final" and has_marker else None
+            record(process=process, f="read", final=kind == "final" and not has_marker, node=node)
         running.append(events[-1])
     while running:
         complete_any()

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
+from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.health.evidence import NEEDS, RecordedRun
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history.answers import MALFORMED
@@ -18,7 +19,9 @@ from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.promises import find_untested_promises
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.verdicts.verdict import Verdict
 
+DOUBT = "a loss may be hidden"
 PLAN = {
     "workload": "session",
     "nodes": 3,
@@ -50,6 +53,7 @@ class RunCopy:
         self.run = Run(shutil.copytree(finished.run.path, folder))
         self.header, *self.events = map(json.loads, self.run.history_path.read_text().splitlines())
         self.servers = json.loads((folder / "servers.json").read_text())
+        self.caveats = []
         self.marker = next(event["index"] for event in self.events if event["f"] == FINAL_READS)
 
     def answers(self, *, final=None):
@@ -88,6 +92,7 @@ class RunCopy:
             servers=read_servers(self.run),
             unread_logs=unread,
             untested_promises=untested,
+            caveats=self.caveats,
         )
 
 
@@ -150,9 +155,28 @@ def keep_the_cluster_unhealthy(copy):
     copy.renumber()
 
 
+def refuse_writes_after_3_s_of_a_slow_run(copy):
+    writes = [answer for answer in copy.answers() if answer["f"] == "write" and answer["time"] > 3e9]
+    change_all(writes, type="info", error="timeout")
+    for event in copy.events:
+        event["time"] *= 10
+
+
 def add_a_promise_without_a_checker(copy):
     plan = structs.replace(copy.test.plan, promises=("read-your-writes", "serializable"))
     copy.test = replace(copy.test, plan=plan)
+
+
+class Doubting:
+    info = CheckerInfo(name="doubting", polls_budget=True)
+
+    def check(self, history, budget):
+        return Verdict(checker="doubting", answer="valid", caveat=DOUBT)
+
+
+def add_a_checker_with_a_doubt(copy):
+    copy.test = replace(copy.test, checkers=(*copy.test.checkers, Doubting()))
+    copy.caveats = [DOUBT]
 
 
 def ask_for_an_upgrade(copy):
@@ -194,6 +218,7 @@ DAMAGES = {
     "_need_affected_traffic": keep_only_a_partition_that_affects_no_traffic,
     "_need_operations_during_faults": move_the_faults_before_all_operations,
     "_note_faults_without_proof": lambda copy: change_all(copy.faults("start-kill"), without_proof=True),
+    "_note_doubts_of_checkers": add_a_checker_with_a_doubt,
     "_note_skipped_faults": remove_the_kill,
     "_note_an_unchanged_leader": lambda copy: copy.servers.update(leaders=[]),
     "_need_several_nodes": let_one_node_answer,
@@ -201,6 +226,7 @@ DAMAGES = {
     "_need_the_whole_history": lambda copy: copy.events.pop(),
     "_need_final_reads": lambda copy: refuse(copy.answers(final=True)),
     "_need_a_healthy_cluster": keep_the_cluster_unhealthy,
+    "_need_writes_again": refuse_writes_after_3_s_of_a_slow_run,
     "_need_no_stalled_part": lambda copy: copy.servers.update(stalled="no manager works"),
     "_need_equal_replicas": leave_a_replica_behind,
     "_need_watched_servers": lambda copy: copy.servers["states"].pop("n2"),

@@ -12,6 +12,8 @@ from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.fault_effects import assess_faults
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import OwnFault
+from splitbrain.harness.runs.own_faults import declare_own_faults
 
 
 def fault(kind: str, number: int, between: list[Op], **lifted: Any) -> list[Op]:
@@ -98,3 +100,26 @@ def test_short_cuts_that_nothing_met_are_no_test_if_there_was_no_other_fault() -
     ]
     assert list_reasons(*unmet, *fault("kill", 2, [])) == []
     assert list_reasons(*unmet, *fault("partition", 2, [], reached=True)) == []
+
+
+def test_the_advice_for_a_refuted_fault_of_the_plan_is_about_its_commands() -> None:
+    plan = Plan(nemesis=("nap",), own_faults={"nap": OwnFault(inject="true", lift="true", effect="pauses")})
+    declare_own_faults(plan)
+    claims = weigh_claims(RecordedRun(make_history(*fault("nap", 1, operation())), plan, None))
+    [advice] = [gap.advice for claim in claims for gap in claim.gaps if "did not stop" in gap.detail]
+    assert advice.startswith("Check own_faults.nap: `inject`")
+
+
+def slow_operation() -> list[Op]:
+    invocation, completion = operation()
+    return [invocation, *[Op(process=NEMESIS, type="info", f="note")] * 10, completion]
+
+
+@pytest.mark.parametrize(
+    ("during", "had_effect"),
+    [(operation(), False), (operation("fail"), True), (operation("info"), True), (slow_operation(), True)],
+)
+def test_packets_of_bystanders_count_only_if_the_clients_felt_the_fault(during: list[Op], had_effect: bool) -> None:
+    events = fault("partition", 1, during, reached=True, only_bystanders=True)
+    [window] = assess_faults(make_history(*operation(), *events))
+    assert window.had_effect == had_effect

@@ -1,0 +1,125 @@
+"""The final reads of sets and counters that promise only to converge: they are repeated while they lack something.
+
+    add 1 → ok   final reads: n1 → [1], n2 → []   pause   n1 → [1], n2 → []   pause   n1 → [1], n2 → [1]
+
+Each round reads the objects that were incomplete, from every node. The checker `eventual` judges the last answer of
+each node, and takes the others for ordinary reads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, Final
+
+from splitbrain.harness.generator import Context, Generator, Pending
+from splitbrain.harness.generator.lift import ask, tell
+from splitbrain.harness.history.op import Op, encode_canonical
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.verdicts.guarantees import EVENTUAL
+from splitbrain.workloads.read_back import ask_every_node
+
+CONVERGE_S: Final = 30.0
+"""How long the reads are repeated, unless the plan sets a limit for a recovery."""
+PAUSE_SHARE: Final = 0.25
+"""A pause lasts this share of the time that has passed, so that a real loss costs few reads."""
+PAUSE_MIN_NS: Final = 250_000_000
+
+Contents = frozenset[bytes] | float
+"""The JSON of each element of a set, or the value of a counter."""
+
+
+def find_patience_s(plan: Plan) -> float:
+    """Return how long incomplete final reads are repeated; 0 if the plan does not ask for eventual consistency."""
+    if EVENTUAL not in (*plan.promises, *plan.checkers):
+        return 0.0
+    return float(plan.options.get("recovery_limit") or CONVERGE_S)
+
+
+@dataclass(frozen=True, slots=True)
+class ConvergingReads:
+    """Generator of rounds of final reads. Build it with `read_until_complete`.
+
+    Attributes:
+        reads: The current round.
+        required: By key, the least that a read of this round must show.
+        answers: By key and the node that was asked, the latest answer.
+        asked: By process, the node that it has asked last.
+        due_ns: When the current round begins.
+        began_ns: When the first round began; None before that.
+    """
+
+    plan: Plan
+    reads: Generator
+    required: Mapping[Any, Contents]
+    answers: Mapping[tuple[Any, str | None], Any] = field(default_factory=dict)
+    asked: Mapping[int | str, str | None] = field(default_factory=dict)
+    due_ns: int = 0
+    began_ns: int | None = None
+
+    def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
+        if self.began_ns is None:
+            return replace(self, began_ns=ctx.time_ns).op(ctx)
+        if ctx.time_ns < self.due_ns:
+            return Pending(self.due_ns), self
+        step = ask(self.reads, ctx)
+        if step is not None:
+            return step[0], replace(self, reads=step[1])
+
+        end_ns = self.began_ns + round(find_patience_s(self.plan) * 1e9)
+        lacking = {key for (key, _), answer in self.answers.items() if _lacks(answer, self.required.get(key))}
+        if not lacking or self.due_ns >= end_ns:
+            return None
+        pause_ns = max(PAUSE_MIN_NS, round(PAUSE_SHARE * (ctx.time_ns - self.began_ns)))
+        return self._begin_round(lacking, due_ns=min(ctx.time_ns + pause_ns, end_ns)).op(ctx)
+
+    def update(self, ctx: Context, event: Op) -> Generator:
+        after = replace(self, reads=tell(self.reads, ctx, event))
+        if event.type == "invoke":
+            return replace(after, asked={**self.asked, event.process: event.node})
+        if event.type == "ok":
+            return replace(after, answers={**self.answers, (event.key, self.asked.get(event.process)): event.value})
+        return after
+
+    def _begin_round(self, keys: set[Any], due_ns: int) -> ConvergingReads:
+        """What the reads so far have shown of these keys must now be on every node."""
+        required = dict(self.required)
+        for (key, _), answer in self.answers.items():
+            if key in keys and isinstance(elements := required[key], frozenset):
+                required[key] = elements | _to_elements(answer)
+        reads = ask_every_node(self.plan, [Op(f="read", key=key) for key in required if key in keys])
+        return replace(self, reads=reads, required=required, due_ns=due_ns)
+
+
+def read_until_complete(plan: Plan, reads: Sequence[Op], events: Sequence[Op]) -> Generator:
+    """Send these reads to every node, and again while they lack something that `events` show, for a bounded time."""
+    return ConvergingReads(plan=plan, reads=ask_every_node(plan, reads), required=_find_required(events))
+
+
+def _find_required(events: Sequence[Op]) -> dict[Any, Contents]:
+    """Find the elements of each set that were acknowledged or read, and the acknowledged sum of each counter."""
+    arguments = {}  # the latest one of each process
+    elements: dict[Any, set[bytes]] = {}
+    sums: dict[Any, float] = {}
+    for op in events:
+        if op.type == "invoke":
+            arguments[op.process] = op.value
+        elif op.type == "ok" and op.f == "increment":
+            sums[op.key] = sums.get(op.key, 0) + arguments[op.process]
+        elif op.type == "ok" and op.f == "add":
+            elements.setdefault(op.key, set()).add(encode_canonical(arguments[op.process]))
+        elif op.type == "ok" and op.f == "read" and isinstance(op.value, list | tuple):
+            elements.setdefault(op.key, set()).update(_to_elements(op.value))
+    return {key: frozenset(shown) for key, shown in elements.items()} | sums
+
+
+def _to_elements(answer: Any) -> frozenset[bytes]:
+    return frozenset(map(encode_canonical, answer)) if isinstance(answer, list | tuple) else frozenset()
+
+
+def _lacks(answer: Any, required: Contents | None) -> bool:
+    if required is None:
+        return False
+    if isinstance(required, frozenset):
+        return not required <= _to_elements(answer)
+    return not isinstance(answer, int | float) or answer < required
