@@ -459,7 +459,11 @@ def _need_proven_faults(run: RecordedRun) -> Iterator[Gap]:
             names += f" and {len(unproven) - 1} more"
         error = _find_error(run, unproven[0], verb)
         why = f" ({error})" if error else ""
-        yield Gap(f"There is no evidence that {names} {event}{why}.", 'See "Faults" in report.html.')
+        # Where not every kind must occur, one injection that came to nothing is like one that was never drawn.
+        is_one_miss = verb == "start" and len(unproven) == 1 and unproven[0].lifted_proven
+        is_tolerated = is_one_miss and _may_leave_out_kinds(run)
+        detail = f"There is no evidence that {names} {event}{why}."
+        yield Gap(detail, 'See "Faults" in report.html.', is_tolerated=is_tolerated)
 
 
 def _find_error(run: RecordedRun, fault: FaultWindow, verb: str) -> str:

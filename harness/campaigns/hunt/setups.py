@@ -18,7 +18,7 @@ from splitbrain.harness.campaigns.hunt.balancer import Picks
 from splitbrain.harness.campaigns.hunt.settings import Configuration, PromiseDraws, find_plan_option, label_option
 from splitbrain.harness.faults.schedule.episodes import find_episode
 from splitbrain.harness.interfaces.protocols import Counted
-from splitbrain.harness.interfaces.system import RANGE_READ
+from splitbrain.harness.interfaces.system import RANGE_READ, SLOW_REQUEST
 from splitbrain.harness.plan import Setting
 from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.plan.plan import Fields
@@ -196,7 +196,8 @@ class SetupDraws:
         """Choose a setup. Without `may_resize`, it has the usual number of nodes.
 
         Args:
-            is_plain: Whether it has the first workload, with its usual options.
+            is_plain: Whether it has the first workload, with its usual options. Once a round has been served, it
+                also has those that only add an operation, such as deletes.
             nodes: The number of nodes that it gets if that is possible; None for any.
 
         Returns:
@@ -226,6 +227,8 @@ class SetupDraws:
             setup = self._prefer(replace(setup, configuration=self._promises.choose(picks)), setup)
         if not has_usual_options:
             setup = self._add_options(setup, contended or self._choose_unusual_options(workload, picks))
+        elif is_plain and may_resize:
+            setup = self._add_options(setup, self._take_added_operations(workload, picks))
 
         test = self._find_test(setup)
         assert test is not None
@@ -242,17 +245,31 @@ class SetupDraws:
 
     def _choose_unusual_options(self, workload: str, picks: Picks) -> list[tuple[str, Setting]]:
         """Choose the options of a workload that leave their usual value, and their values."""
-        needs = self.tests[workload].workload.option_needs
         options = self._list_options(workload)
         unusual = []
         for option, values in options.items():
-            usual, *others = values
-            # Deletes or large values are added to the usual operations, so they take nothing away from a round.
-            adds_operation = option in needs and not values[usual]
+            _, *others = values
+            adds_operation = self._adds_operation(workload, option)
             share = UNUSUAL_SHARE_MAX if adds_operation else min(UNUSUAL_SHARE_MAX, UNUSUAL_OPTIONS / len(options))
             if others and picks.happens(f"{option} of {workload}", share):
                 unusual.append((option, values[picks.choose(dict.fromkeys(others, 1.0))]))
         return unusual
+
+    def _take_added_operations(self, workload: str, picks: Picks) -> list[tuple[str, Setting]]:
+        """Return each option that adds to what servers must store, with its first unusual value."""
+        added = []
+        for option, values in self._list_options(workload).items():
+            is_stored = self.tests[workload].workload.option_needs.get(option) != SLOW_REQUEST
+            if is_stored and self._adds_operation(workload, option):
+                _, first, *_ = values
+                added.append((option, values[picks.take(first)]))
+        return added
+
+    def _adds_operation(self, workload_name: str, option: str) -> bool:
+        """Deletes or large values are added to the usual operations, so they take nothing away from a round."""
+        workload = self.tests[workload_name].workload
+        usual, *_ = workload.varies[option]
+        return option in workload.option_needs and not usual
 
     def _prefer(self, wanted: Setup, plainer: Setup) -> Setup:
         return plainer if self._find_test(wanted) is None else wanted

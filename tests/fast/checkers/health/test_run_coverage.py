@@ -216,6 +216,16 @@ def test_an_unproven_fault_does_not_count():
     assert describe_gaps("faults", story, faults=("partition",)) == "There is no evidence that partition-1 took effect."
 
 
+@pytest.mark.parametrize(("misses", "is_tested"), [(1, True), (2, False)])
+def test_beside_episodes_one_injection_may_come_to_nothing(misses, is_tested):
+    story = covered_story()
+    for _ in range(misses):
+        story.fault("start", "disk-full", proven=False)
+        story.fault("stop", "disk-full")
+    planned = (PlannedFault(kind="partition", episode="cut-leader#1"),)
+    assert (describe_gaps("faults", story, faults=("partition", "disk-full"), planned=planned) == "") == is_tested
+
+
 def test_an_unproven_lifting_does_not_count():
     story = Story()
     story.fault("start")

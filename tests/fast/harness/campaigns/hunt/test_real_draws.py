@@ -63,3 +63,10 @@ def test_a_client_program_gets_ranges_only_if_it_says_that_it_reads_them(offered
     workloads = {column.value for column in swarm.list_columns() if column.name == "workload"}
     assert "txn" in workloads
     assert ("ranges" in workloads) == ("range-read" in offered)
+
+
+def test_a_single_node_crashes_with_deletes_and_large_values_but_without_slow_requests():
+    *_, fourth = draw_plans({"system": "etcd"}, 4)
+    assert fourth.nodes == 1
+    assert (fourth.options["deletes"], fourth.options["value-bytes"]) == (0.5, 1_000_000)
+    assert not fourth.options.get("slow_request_ms")
