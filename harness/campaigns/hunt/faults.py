@@ -54,6 +54,8 @@ CONDITION_BEGINS: Final = (0.5, 0.65)
 """When a condition begins, as a share of the main phase."""
 HOLDING_LASTS: Final = (0.1, 0.2)
 """How long a condition lasts that keeps other faults from its node. All others last until the final heal."""
+RESTART_AT: Final = 0.92
+"""When servers are restarted after such a condition."""
 
 
 def choose_kinds(test: Test, user_fields: Collection[str], *, uses_episodes: bool) -> tuple[str, ...]:
@@ -325,3 +327,14 @@ def plan_condition(name: str, nodes: Sequence[str], seed: int, length_s: float, 
     else:
         target = random.choice(("leader", "one", "all"))
     return PlannedFault(kind=name, at_s=at_s, duration_s=duration_s, target=target, draw=random.getrandbits(32))
+
+
+def plan_restart(conditions: Collection[str], length_s: float) -> list[PlannedFault]:
+    """Return a late kill of all nodes if a server may have to be restarted after one of these conditions; else [].
+
+    A server that gives up its store at a disk error may go on running. The round would wait for it in vain, and never
+    learn whether it recovers from what the error has left.
+    """
+    if all(find_fault(name).damage != "until restarted" for name in conditions):
+        return []
+    return [PlannedFault(kind="kill", target="all", at_s=round(RESTART_AT * length_s, 3), duration_s=0.0)]

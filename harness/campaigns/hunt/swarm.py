@@ -26,6 +26,7 @@ from splitbrain.harness.campaigns.hunt.faults import (
     describe_missing_kinds,
     needs_tracer,
     plan_condition,
+    plan_restart,
 )
 from splitbrain.harness.campaigns.hunt.loads import LoadDraws
 from splitbrain.harness.campaigns.hunt.novelty import Novelty
@@ -244,6 +245,7 @@ class Swarm:
                 *episodes,
                 *self._crashes.plan(crashes, length_s, random),
                 *(plan_condition(name, plan.node_names(), seed, length_s, random) for name in conditions),
+                *(plan_restart(conditions, length_s) if self._may_restart_all(test, {*kinds, *conditions}) else ()),
             )
             changes["episodes"] = ()
             changes["combine"] = True
@@ -285,6 +287,11 @@ class Swarm:
             waits_in_vain = plan.nodes == 1 and fault.until in ("elected", "served")  # it has no successor
             faults.append(msgspec.structs.replace(fault, until="") if waits_in_vain else fault)
         return faults
+
+    def _may_restart_all(self, test: Test, kinds: Collection[str]) -> bool:
+        """Whether a real round with these kinds of faults still has a promise to test if all its nodes are killed."""
+        may_kill = "kill" in test.plan.nemesis and may_kill_all(test) and not test.environment.is_simulated
+        return may_kill and self.faults.is_promised(test, {*kinds, "kill"})
 
     def _may_stop(self, test: Test) -> bool:
         """Whether a real round may end at its first violation."""

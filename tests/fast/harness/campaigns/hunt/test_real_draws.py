@@ -70,3 +70,15 @@ def test_a_single_node_crashes_with_deletes_and_large_values_but_without_slow_re
     assert fourth.nodes == 1
     assert (fourth.options["deletes"], fourth.options["value-bytes"]) == (0.5, 1_000_000)
     assert not fourth.options.get("slow_request_ms")
+
+
+def test_all_nodes_restart_after_a_full_disk_but_not_after_a_slow_link():
+    fields = {"system": "etcd", "nemesis": ("kill", "disk-full", "latency"), "options": {"disk": "loop"}}
+    last_kinds = set()
+    for plan in draw_plans(fields, 30):
+        timed = [fault for fault in plan.faults if fault.is_timed]
+        kinds = [fault.kind for fault in timed]
+        assert ("kill" in kinds) == ("disk-full" in kinds)
+        assert all(fault.at_s + fault.duration_s < timed[-1].at_s for fault in timed if fault.kind == "disk-full")
+        last_kinds.update(kinds[-1:])
+    assert last_kinds == {"kill", "latency"}
