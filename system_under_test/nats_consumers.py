@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import json
 import secrets
+from itertools import dropwhile
 from typing import Any
 
 from nats.js import api
@@ -36,7 +37,8 @@ Records = list[list[Any]]
 class PullConsumer:
     """A consumer of one log, which a server keeps in memory. Its messages need no acknowledgements."""
 
-    def __init__(self, connection: Any, stream: str, name: str) -> None:
+    def __init__(self, connection: Any, stream: str, name: str, start: int) -> None:
+        self._start = start
         self._connection = connection
         self._subject = f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}"
         self._delivered = 0
@@ -54,7 +56,7 @@ class PullConsumer:
             mem_storage=True,
         )
         created = await store.jetstream.add_consumer(store.stream, config)
-        return cls(store.connection, store.stream, created.name)
+        return cls(store.connection, store.stream, created.name, start)
 
     async def fetch(self) -> Records:
         """Return the messages that are there now.
@@ -80,7 +82,8 @@ class PullConsumer:
                 raise OSError(f"delivery {sequence.consumer} came instead of {self._delivered}")
             records.append([sequence.stream, parse_or_describe(message.data.decode(errors="replace"))])
         await subscription.unsubscribe()
-        return records
+        # A replica that lags behind the start lets the consumer begin at its own end, and so delivers messages again.
+        return list(dropwhile(lambda record: record[0] < self._start, records))
 
 
 class NatsClient(KeyValueClient):
