@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from splitbrain.harness.faults.fault import Evidence, Nodes, on_each_node
+from splitbrain.harness.history.faults import CUT_SHORT
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan.script import CATCH_UP, SERVING, START, PlannedFault
 
@@ -114,7 +115,7 @@ class NodePhases:
             injecting.cancel()
         await asyncio.wait([injecting])
         if injecting.cancelled():
-            return Evidence(f"{held.result()} has reached a crash point of it", proven=True)
+            return Evidence(f"{held.result()} has reached a crash point of it", proven=True, figures={CUT_SHORT: True})
         return injecting.result()
 
     def note_held(self, node: str) -> None:

@@ -104,6 +104,8 @@ def _find_refutation(history: History, fault: FaultWindow) -> str:
         return ""
     if fault.program:  # another program of the node may have answered
         return ""
+    if fault.is_cut_short:  # the server was still stopping
+        return ""
     operations = history.operations
     silenced_codes = [code for code, name in enumerate(operations.names) if name in fault.nodes]
     answered = np.flatnonzero(

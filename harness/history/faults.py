@@ -33,6 +33,8 @@ NOT_DONE: Final = frozenset({"no-target", "nothing-to-cut", "unknown-fault"})
 NOTHING_TO_LIFT: Final = "nothing-to-lift"
 WITHOUT_PROOF: Final = "without_proof"
 """The field of an injection that is true if its only evidence is the success of the user's command."""
+CUT_SHORT: Final = "cut_short"
+"""The field of an injection that is true if a crash point in its phase came before it was complete."""
 ONLY_BYSTANDERS: Final = "only_bystanders"
 """The field of a lifting that is true if only the packets of bystanders met the fault (`faults/encounters.py`)."""
 
@@ -61,6 +63,7 @@ class FaultWindow:
             expect one, `reached` is None all the same.
         only_bystanders: Whether all packets that met it were from or to services that are neither called nor hit.
         lifting_ns: When the first attempt to lift it began; 0 if there was none.
+        is_cut_short: Whether a crash point in its phase came before its injection was complete.
         hit_nothing: Whether the servers that it was to end or to pause had all exited already.
         certain_from, certain_until: It was certainly in force between these two events: the completion of the
             injection, and the first attempt to lift it (None if there was none).
@@ -90,6 +93,7 @@ class FaultWindow:
     is_unmet: bool = False
     only_bystanders: bool = False
     lifting_ns: int = 0
+    is_cut_short: bool = False
     hit_nothing: bool = False
     stored_facts: FaultFacts | None = None
 
@@ -192,6 +196,7 @@ class _WindowBuilder:
             nodes=_read_names(fields, "nodes"),
             program=_read_text(fields, "program"),
             crash_point=_read_text(fields, "crash_point"),
+            is_cut_short=fields.get(CUT_SHORT) is True,
             detail=_read_text(fields, "detail"),
             roles=_read_names(fields, "roles"),
             phase=_read_text(fields, "phase"),

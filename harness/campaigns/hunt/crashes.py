@@ -117,6 +117,10 @@ class CrashDraws:
         every = SIMULATED_CRASH_EVERY if self._is_simulated else CRASH_EVERY
         return bool(self.kinds) and (round_number - FIRST_CRASH_ROUND) % every == 0
 
+    def allows_single_node(self, round_number: int) -> bool:
+        """A single node always gets crashes. Real rounds are few, so it takes none that is meant for other faults."""
+        return self._is_simulated or not self.kinds or self._is_due(round_number)
+
     def choose_setup(self, round_number: int, *, may_resize: bool) -> tuple[bool, int | None]:
         """Return whether a round is to have the plain workload, and its number of nodes; None for any.
 

@@ -37,6 +37,8 @@ from splitbrain.harness.verdicts.fault_facts import name_fault
 NO_FAULTS: Final = "no faults"
 PRODUCTIVE: Final = 1.5
 """Multiplies the weight of the episodes of a default run, and of a system's own faults, which no other test has."""
+WITHOUT_CRASH: Final = 2.5
+"""Multiplies it again if it kills nobody, on real nodes. There, crash points and their causes bring kills enough."""
 MACHINE: Final = "machine"
 CONDITION_SHARES: Final = {"degrades": 0.5, "shifts clocks": 0.25, MACHINE: 0.9}
 """The most rounds that have a condition of the links, of the clocks, and of the disks or the rest, as a share."""
@@ -214,12 +216,14 @@ class FaultDraws:
         main_kinds = [] if self.uses_episodes else [name for name in candidates if self._weigh(name) >= PRODUCTIVE]
         if main_kinds:  # the lesser kinds do little without a cut or a crash
             names.append(picks.choose_fault(dict.fromkeys(main_kinds, PRODUCTIVE)))
+        prefers_cuts = self.uses_episodes and not test.environment.is_simulated
         while len(names) < count:
             kinds = self.find_kinds(names)
             weights = {}
             for name in candidates:
                 if name not in names and self.is_promised(test, kinds | self.find_kinds([name])):
-                    weights[name] = self._weigh(name)
+                    is_preferred = prefers_cuts and name in FIRST_EPISODES and not EPISODES[name].needs_disk
+                    weights[name] = self._weigh(name) * (WITHOUT_CRASH if is_preferred else 1.0)
             if not weights:
                 break
             names.append(picks.choose_fault(weights))

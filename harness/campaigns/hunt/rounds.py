@@ -110,6 +110,7 @@ class RoundFacts:
     Attributes:
         broken: The anomalies that break a promise, the most severe kind first.
         happened: The episodes, kinds of faults and crash points that took effect, named as the rows of the grid.
+        unfinished: Its last episode, which its end may have cut short; "" if that had come before, or there was none.
         crashes: The crashes at crash points that took effect, in words.
         states: The states that it reached (`states.py`).
         signs: What else it made the system do (`novelty.py`).
@@ -128,6 +129,7 @@ class RoundFacts:
 
     broken: tuple[BrokenPromise, ...] = ()
     happened: frozenset[str] = frozenset()
+    unfinished: str = ""
     crashes: tuple[str, ...] = ()
     states: frozenset[str] = frozenset()
     signs: frozenset[str] = frozenset()
@@ -212,6 +214,7 @@ class Round(Case[RoundFacts]):
         facts = RoundFacts(
             broken=self._find_broken(finished),
             happened=frozenset(effective_faults),
+            unfinished="" if self.is_simulated else _name_unfinished(self.plan, events),
             crashes=describe_effective_crashes(self.plan, events),
             states=find_states(finished),
             signs=find_signs(finished),
@@ -307,6 +310,15 @@ def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:
                 name = fault.after.describe()
         names.append(name)
     return names
+
+
+def _name_unfinished(plan: Plan, events: Sequence[Op]) -> str:
+    """Name the last episode that has begun, unless the same had come earlier in the round."""
+    if plan.faults is None:
+        return ""
+    instances = dict.fromkeys(_find_planned(plan.faults, window, events).episode for window in fault_windows(events))
+    names = [instance.partition("#")[0] for instance in instances if instance]
+    return names[-1] if names and names.count(names[-1]) == 1 else ""
 
 
 def describe_effective_crashes(plan: Plan, events: Sequence[Op]) -> tuple[str, ...]:

@@ -191,7 +191,13 @@ class SetupDraws:
         return "" if needed in (self.supported or ()) else needed
 
     def choose(
-        self, picks: Picks, *, may_resize: bool, is_plain: bool = False, nodes: int | None = None
+        self,
+        picks: Picks,
+        *,
+        may_resize: bool,
+        is_plain: bool = False,
+        nodes: int | None = None,
+        may_be_single: bool = True,
     ) -> tuple[Test, list[Column], list[Column]]:
         """Choose a setup. Without `may_resize`, it has the usual number of nodes.
 
@@ -199,6 +205,7 @@ class SetupDraws:
             is_plain: Whether it has the first workload, with its usual options. Once a round has been served, it
                 also has those that only add an operation, such as deletes.
             nodes: The number of nodes that it gets if that is possible; None for any.
+            may_be_single: Whether a cluster may be replaced by a single node.
 
         Returns:
             Its test, its values, and those of them that go without saying.
@@ -210,12 +217,16 @@ class SetupDraws:
         if not workloads:
             offered = ", ".join(sorted(self.supported or ())) or "nothing"
             raise PlanError(f"The client offers {offered}, which is too little for a workload. Name one with -w.")
-        workload = (picks.take(next(iter(workloads))) if is_plain else picks.choose(workloads)).value
+        if is_plain:  # this is not its turn, or the other rounds would hardly ever have it
+            workloads = {next(iter(workloads)): 1.0}
+        workload = picks.choose(workloads).value
         setup = replace(self._plainest, workload=workload)
 
         # Each step is kept only if the test still resolves.
         if self._sizes and may_resize:
             sizes = {size: weight for size, weight in self._sizes.items() if size not in self._dropped_sizes}
+            if not may_be_single and self._plainest.nodes > 1:
+                sizes.pop(Column(name="nodes", value="1"), None)
             wanted = Column(name="nodes", value=str(nodes))
             size = picks.take(wanted) if wanted in sizes else picks.choose(sizes)
             setup = self._prefer(replace(setup, nodes=int(size.value)), setup)

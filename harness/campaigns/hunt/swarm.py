@@ -208,7 +208,11 @@ class Swarm:
         may_resize = self._has_served or self.test.environment.is_simulated
         is_plain, nodes = self._crashes.choose_setup(self._rounds, may_resize=may_resize)
         test, setup_values, usual_values = self._setups.choose(
-            picks, may_resize=may_resize, is_plain=is_plain, nodes=nodes
+            picks,
+            may_resize=may_resize,
+            is_plain=is_plain,
+            nodes=nodes,
+            may_be_single=self._crashes.allows_single_node(self._rounds),
         )
 
         # The faults.
@@ -329,7 +333,8 @@ class Swarm:
         if self._novelty.add(facts.signs | facts.states) and is_decided and not facts.broken:
             self._balancer.reward(draw.picks)
         if is_decided:
-            for name in {*draw.faults, *draw.conditions} - facts.happened:  # the round may have ended before its turn
+            finished = facts.happened - {facts.unfinished}
+            for name in {*draw.faults, *draw.conditions} - finished:  # the round may have ended before its turn
                 self._balancer.give_back(name)
         self._retire_undecided(draw.picks, is_decided=is_decided)
 

@@ -86,6 +86,11 @@ def test_a_kind_of_fault_is_ineffective_only_if_none_reached_the_servers() -> No
     assert [window.proven for window in assess_faults(make_history(*both))] == [False, True]
 
 
+def test_a_stop_that_a_crash_point_cut_short_is_not_refuted() -> None:
+    invocation, completion, *rest = fault("stop", 1, operation())
+    assert list_reasons(invocation, replace(completion, value=completion.value | {"cut_short": True}), *rest) == []
+
+
 def test_a_fault_of_which_nothing_is_known_does_not_excuse_those_that_missed() -> None:
     missed = {"reached": False, "evidence": ["no packet met it"]}
     reason, _ = list_reasons(*fault("port", 1, [], **missed), *fault("port", 2, []))

@@ -72,13 +72,17 @@ def test_a_single_node_crashes_with_deletes_and_large_values_but_without_slow_re
     assert not fourth.options.get("slow_request_ms")
 
 
-def test_all_nodes_restart_after_a_full_disk_but_not_after_a_slow_link():
-    fields = {"system": "etcd", "nemesis": ("kill", "disk-full", "latency"), "options": {"disk": "loop"}}
-    last_kinds = set()
-    for plan in draw_plans(fields, 30):
-        timed = [fault for fault in plan.faults if fault.is_timed]
-        kinds = [fault.kind for fault in timed]
-        assert ("kill" in kinds) == ("disk-full" in kinds)
-        assert all(fault.at_s + fault.duration_s < timed[-1].at_s for fault in timed if fault.kind == "disk-full")
-        last_kinds.update(kinds[-1:])
-    assert last_kinds == {"kill", "latency"}
+@pytest.mark.parametrize(("condition", "restarts"), [("disk-full", ["kill"]), ("latency", [])])
+def test_all_nodes_restart_after_a_full_disk_but_not_after_a_slow_link(condition, restarts):
+    plans = draw_plans({"system": "etcd", "nemesis": ("kill", condition), "options": {"disk": "loop"}}, 12)
+    timed_kinds = {tuple(fault.kind for fault in plan.faults if fault.is_timed) for plan in plans}
+    assert timed_kinds == {(), (condition, *restarts)}
+
+
+@pytest.mark.parametrize("system", ["etcd", "zookeeper"])
+def test_crashes_leave_rounds_for_cutting_the_leader_of_registers_again_and_again(system):
+    plans = draw_plans({"system": system}, 20)
+    cuts = {"cut-leader", "clock-in-cut", "deaf-leader", "cut-successors"}
+    episodes = [{fault.episode.partition("#")[0] for fault in plan.faults} for plan in plans]
+    rounds = [plan for plan, names in zip(plans, episodes, strict=True) if plan.workload == "register" and names & cuts]
+    assert len(rounds) >= 3
