@@ -7,12 +7,12 @@ The final reads stand for that moment. An anomaly has one of these rules:
     eventual:sum       a final read of a counter is not the sum of the acknowledged additions and some of the others
     eventual:invented  a read of a set, final or not, has an element whose addition had not begun
 
-Final reads are those that are marked so, or that began after the event "final-reads", unless a later read that
-succeeded was addressed to the same node. The culprit of an anomaly is the read, and for a set the certificate names
-the `element`.
+Final reads are those that are marked so, or that began after the event "final-reads", unless a later read was
+addressed to the same node. The culprit of an anomaly is the read, and for a set the certificate names the `element`.
 
-A verdict is valid if no read breaks a rule, and some final read ended after each acknowledged addition began. Its
-certificate lists the `final_reads`, and `counters` says whether the objects are counters or sets.
+A verdict is valid if no read breaks a rule, and some final read ended after each acknowledged addition began. Each
+node that answered a read after that event must also have answered a final one. The certificate lists the
+`final_reads`, and `counters` says whether the objects are counters or sets.
 """
 
 from collections.abc import Sequence
@@ -55,13 +55,16 @@ class _ReplicatedObject:
         self.initial = initial = history.header.initial
         self.adds = select(ops, "add", "increment")
         self.reads = select(ops, "read", kinds=["ok"])
-        late = {op: history.events[op.invoke].node for op in self.reads if op.invoke > mark}
+        attempts = select(ops, "read", kinds=["ok", "info", "fail"])
+        late = {op: history.events[op.invoke].node for op in attempts if op.invoke > mark}
         repeated = set()
         for op, node in late.items():
             checkpoint()
-            if node and any(late[other] == node and other.invoke > op.response for other in late):
+            if node and op.kind == "ok" and any(late[other] == node and other.invoke > op.response for other in late):
                 repeated.add(op)
         self.final_reads = [op for op in self.reads if op.is_marked_final or (op in late and op not in repeated)]
+        answering = {op.begin.node for op in self.final_reads}
+        self.has_silent_node = any(late[op] not in answering for op in repeated)
         # By element: the event after which it may be in the set, and the event after which it must be.
         self.possible_after = dict.fromkeys(_elements(initial), -1)
         self.certain_after = dict(self.possible_after)
@@ -76,6 +79,8 @@ class _ReplicatedObject:
                 self.certain_after[element] = min(read.response, self.certain_after[element])
 
     def check_valid(self, is_counter: bool) -> str:
+        if self.has_silent_node:
+            return "a node did not answer when its final read was repeated."
         for add in self.adds:
             if add.kind == "ok" and not any(read.response > add.invoke for read in self.final_reads):
                 return f"no final read follows the addition {add.invoke}."

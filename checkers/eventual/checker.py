@@ -25,7 +25,13 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict
 from splitbrain.checkers.core.wording import format_name
 from splitbrain.checkers.eventual import counters, sets
-from splitbrain.checkers.eventual.final_reads import describe_unread, find_unanswered, select_final, select_repeated
+from splitbrain.checkers.eventual.final_reads import (
+    describe_unanswered_repetition,
+    describe_unread,
+    find_unanswered,
+    select_final,
+    select_repeated,
+)
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History
@@ -136,11 +142,15 @@ class _ConvergenceAnalysis:
         replaced = {read.invoke for read in repeated}
         final_reads = [read for read in final_attempts if read.ok and read.invoke not in replaced]
         if repeated:
-            began_ns, ended_ns = (history.events[read.invoke].time or 0 for read in (repeated[0], final_reads[-1]))
+            began_ns, ended_ns = (history.events[read.invoke].time or 0 for read in (repeated[0], final_attempts[-1]))
             self.repeated_s = max(self.repeated_s, (ended_ns - began_ns) / 1e9)
         self.final_reads += [read.invoke for read in final_reads]
         self.acknowledged_count += sum(add.ok for add in adds)
-        reason = _explain_inconclusive(history, adds, final_attempts) or describe_unread(history, calls, final_reads)
+        reason = (
+            describe_unanswered_repetition(history, repeated, final_reads)
+            or _explain_inconclusive(history, adds, final_attempts)
+            or describe_unread(history, calls, final_reads)
+        )
         if reason:
             self.inconclusive_reasons.append(reason)
 

@@ -1,6 +1,7 @@
 """Finds the final reads: those marked `final?`, and in our own runs all after the event FINAL_READS.
 
-Our runs repeat a final read that is incomplete. It then counts as an ordinary read.
+Our runs repeat a final read that is incomplete. It then counts as an ordinary read, even if the repetition gets no
+answer: the node may have caught up since.
 """
 
 from __future__ import annotations
@@ -21,11 +22,20 @@ def select_final(history: History, reads: Iterable[Call]) -> list[Call]:
 
 
 def select_repeated(history: History, final_reads: Sequence[Call]) -> list[Call]:
-    """Return those unmarked final reads of one object after which the same node was asked again, and answered."""
+    """Return those unmarked final reads of one object after which the same node was asked again, with any outcome."""
     nodes = {read.invoke: history.events[read.invoke].node for read in final_reads}
-    last_starts = {nodes[read.invoke]: read.invoke for read in final_reads if read.ok and nodes[read.invoke]}
+    last_starts = {nodes[read.invoke]: read.invoke for read in final_reads if nodes[read.invoke]}
     unmarked = [read for read in final_reads if not is_marked_final(history, read)]
     return [read for read in unmarked if read.ok and read.response < last_starts.get(nodes[read.invoke], -1)]
+
+
+def describe_unanswered_repetition(history: History, repeated: Sequence[Call], final_reads: Sequence[Call]) -> str:
+    """Name a node that has repeated reads of an object, but no final read that succeeded; "" if there is none."""
+    answering = {history.events[read.invoke].node for read in final_reads}
+    for read in repeated:
+        if (node := history.events[read.invoke].node) not in answering:
+            return f"{node} did not answer when its final read was repeated, so it may lack something"
+    return ""
 
 
 def find_unanswered(history: History, final_reads: Sequence[Call]) -> Call | None:

@@ -21,13 +21,13 @@ from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import Header, History, Operations
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.functions import READING_STEPS, READS, WRITES, list_steps
+from splitbrain.harness.history.op import MISMATCH
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.verdicts.result import ErrorCount, Gap
 from splitbrain.harness.verdicts.verdict import Verdict
 
 _READING: Final = frozenset({*READS, "txn"})
 _WRITING: Final = frozenset({*WRITES, "txn"})
-MISMATCH: Final = "mismatch"
 ERRORS_QUOTED: Final = 3
 ERROR_LENGTH_MAX: Final = 100
 FIX_ERRORS: Final = "Remove the cause of the errors."

@@ -76,7 +76,7 @@ PATIENCE_S: Final = 10.0
 """How long an outage may last at the end of a run, or during faults that spare a majority."""
 UNPROVEN_SHARE_MAX: Final = 0.1
 """The share of faults that may lack evidence: overlapping faults can hide each other's."""
-REFUSALS_MIN: Final = 5
+SHUT_OUT_MIN: Final = 5
 """How many operations must go wrong at the nodes of one version before they count as shut out by the other."""
 FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
 """Operations that must succeed among the final reads. Others may be refused, as when a queue is empty."""
@@ -335,10 +335,14 @@ def _need_service(run: RecordedRun) -> Iterator[Gap]:
     # A crash at a file call strikes whether the cluster serves or not, so the cluster's time counts from the last one.
     crashes_ns = [fault.start_ns for fault in run.faults if fault.crash_point]
     left_alone_s = (end_ns - max(crashes_ns, default=begin_ns)) / 1e9
-    if min(last_pause_s, left_alone_s) >= max(PATIENCE_S, DOWN_LAST_SHARE_MAX * length_s):
-        yield Gap(f"No operation succeeded in the last {last_pause_s:.1f} {of_the_phase}.", advice)
+    patience_s = max(PATIENCE_S, DOWN_LAST_SHARE_MAX * length_s)
+    last_outage = f"No operation succeeded in the last {last_pause_s:.1f} {of_the_phase}."
+    if min(last_pause_s, left_alone_s) >= patience_s:
+        yield Gap(last_outage, advice)
     elif down_s > DOWN_SHARE_MAX * length_s and comebacks < COMEBACKS_MIN:
         yield Gap(f"The cluster was unavailable for {down_s:.1f} {of_the_phase}.", advice)
+    elif last_pause_s >= patience_s:
+        yield Gap(last_outage, is_tolerated=True)
     yield from _find_outage_of_a_majority(run, end_ns)
 
 
@@ -690,7 +694,8 @@ def _reads_in_one_place(run: RecordedRun) -> bool:
         return True
     operations = run.operations
     events = run.history.events
-    rows = np.flatnonzero(run.served & ~run.final)
+    read_codes = [code for code, f in enumerate(operations.fs) if f == "read"]
+    rows = np.flatnonzero(run.served & ~run.final & np.isin(operations.f, read_codes))
     pairs = zip(operations.invoke[rows].tolist(), operations.completion[rows].tolist(), strict=True)
     return any(events[invoke].node not in (None, events[completion].node) for invoke, completion in pairs)
 
@@ -787,7 +792,7 @@ def _find_versions_apart(run: RecordedRun) -> Iterator[Gap]:
         if len(idle_versions) == 1:
             [version] = idle_versions
             refusal_count = np.count_nonzero(sent_to[version] & _select_undisturbed(run, node))
-            if refusal_count >= REFUSALS_MIN:
+            if refusal_count >= SHUT_OUT_MIN:
                 shut_out_version = version
 
     detail = "The old and the new version never served side by side"
@@ -895,6 +900,10 @@ def _need_a_healthy_cluster(run: RecordedRun) -> Iterator[Gap]:
 def _need_writes_again(run: RecordedRun) -> Iterator[Gap]:
     """A cluster that only reads has not recovered. Writes during faults show nothing, and a lock may just be taken."""
     servers = run.servers
+    if servers is not None and servers.wrote_only_new_key:
+        detail = "After the final reads, the cluster accepted a write to a new key, but still refused the last write."
+        yield Gap(detail, is_tolerated=True, caveat="only a new key could be written at the end")
+        return
     if servers is None or servers.wrote_again or servers.find_overruns("recovery"):
         return  # further writes after the final reads have settled it
     if not np.any(run.served & run.final):
@@ -1017,7 +1026,7 @@ def _note_untested_promises(run: RecordedRun) -> Iterator[Gap]:
         yield Gap(detail, is_tolerated=True, caveat=f"{name} was not checked")
 
 
-def _note_doubts_of_checkers(run: RecordedRun) -> Iterator[Gap]:
+def _note_checker_caveats(run: RecordedRun) -> Iterator[Gap]:
     for caveat in run.caveats:
         yield Gap(f"{caveat.capitalize()}.", is_tolerated=True, caveat=caveat)
 
@@ -1033,7 +1042,7 @@ NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
         _need_affected_traffic,
         _need_operations_during_faults,
     ),
-    "plan": (_note_untested_promises, _note_skipped_faults, _note_faults_without_proof, _note_doubts_of_checkers),
+    "plan": (_note_untested_promises, _note_skipped_faults, _note_faults_without_proof, _note_checker_caveats),
     "leader": (_note_an_unchanged_leader,),
     "nodes": (_need_several_nodes,),
     "sessions": (_need_hops,),

@@ -10,7 +10,7 @@ promises, any server may stop, since replication can carry the damage to it.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from splitbrain.checkers.core.protocol import CheckerInfo
@@ -74,7 +74,8 @@ def check_servers(
     for server_exit in servers.exits or ():
         if server_exit.code is None or find_excuse(server_exit, faults):
             continue
-        sentence = describe_exit(server_exit, faults)
+        crash = _find_crash_before(server_exit, faults, servers.exits or (), upgraded_at_s)
+        sentence = describe_exit(server_exit, crash)
         if server_exit.started_s > upgraded_at_s.get(server_exit.node, math.inf):
             sentence = f"{AFTER_UPGRADE}{sentence}"
         signature = make_signature(server_exit.reason)
@@ -187,10 +188,10 @@ def find_allowed_exits(servers: Servers | None, faults: Sequence[FaultWindow]) -
     return statuses
 
 
-def describe_exit(server_exit: ServerExit, faults: Sequence[FaultWindow] = ()) -> str:
-    """Describe the exit, and quote the last lines of the log, or an earlier one if that says why."""
+def describe_exit(server_exit: ServerExit, crash: FaultWindow | None = None) -> str:
+    """Describe the exit and any crash before its start. Quote the log's last lines, or an earlier one that says why."""
     description = describe_exit_status(server_exit)
-    if crash := _find_crash_before(server_exit, faults):
+    if crash is not None:
         cause = f"{name_fault(crash.kind)} at {crash.start_ns / 1e9:.1f} s"
         if crash.crash_point:
             cause += f", {crash.crash_point}"
@@ -201,13 +202,29 @@ def describe_exit(server_exit: ServerExit, faults: Sequence[FaultWindow] = ()) -
     return f"{description} Last lines: {last_lines}"
 
 
-def _find_crash_before(server_exit: ServerExit, faults: Sequence[FaultWindow]) -> FaultWindow | None:
+def _find_crash_before(
+    server_exit: ServerExit,
+    faults: Sequence[FaultWindow],
+    exits: Sequence[ServerExit],
+    upgraded_at_s: Mapping[str, float],
+) -> FaultWindow | None:
     """Return the fault that ended the server's previous process, and so left the files with which it started."""
     if server_exit.was_stopping:
         return None
     crashes = [fault for fault in faults if fault.facts.crashes and server_exit.node in fault.nodes]
     earlier = [fault for fault in crashes if fault.start_ns / 1e9 < server_exit.started_s and not fault.hit_nothing]
-    return earlier[-1] if earlier else None
+    if not earlier:
+        return None
+    crash = earlier[-1]
+    if crash.stop_ns is not None and server_exit.started_s > crash.stop_ns / 1e9 + GRACE_S:
+        return None  # the lifting started a server, so this start is a later one
+    own_exits = [other for other in exits if (other.node, other.program) == (server_exit.node, server_exit.program)]
+    ends_s = [
+        other.noticed_s for other in own_exits if other.started_s > crash.start_ns / 1e9 and other is not server_exit
+    ]
+    ends_s.append(upgraded_at_s.get(server_exit.node, math.inf))
+    has_run_since = any(crash.start_ns / 1e9 < end_s <= server_exit.started_s for end_s in ends_s)
+    return None if has_run_since else crash
 
 
 def describe_exit_status(server_exit: ServerExit) -> str:

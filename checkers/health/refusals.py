@@ -13,10 +13,9 @@ from collections import defaultdict
 from collections.abc import Container, Sequence
 from typing import Final
 
-from splitbrain.checkers.health.coverage import MISMATCH
 from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.functions import READS, may_write
-from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.op import MISMATCH, Op
 
 REFUSALS_MIN: Final = 10
 """How many writes in a row must have gone wrong at the end of the history."""
@@ -47,7 +46,7 @@ def list_last_refused(events: Sequence[Op]) -> list[Op]:
             completions[event.process] = event
             continue
         completion = completions.pop(event.process, None)
-        if completion is not None and is_write(event) and not _is_mismatch(completion):
+        if completion is not None and is_write(event) and not is_mismatch(completion):
             refused.append(event)
     return []
 
@@ -62,6 +61,6 @@ def measure_undisturbed_s(invocations: Sequence[Op], faults: Sequence[FaultWindo
     return sum(max(times_ns) - min(times_ns) for times_ns in times_by_pause.values()) / 1e9
 
 
-def _is_mismatch(completion: Op) -> bool:
+def is_mismatch(completion: Op) -> bool:
     """A compare-and-set that finds another value is not refused, but neither does it show that writes work."""
     return completion.type == "fail" and (completion.error or "").startswith(MISMATCH)

@@ -70,21 +70,25 @@ class EncounterResult(NamedTuple):
 
 
 class Encounters:
-    """Counts the encounters during one fault.
+    """Counts the encounters during one fault. Build it with `build_encounters`.
 
     Args:
-        needs: The fault's `FaultKind.needs`, which select the fault interface to ask.
-        bystanders: Their packets are told from those of the other nodes.
+        counter: None if they cannot be counted.
+        of_others: Counts the same without the packets of bystanders; None if there are no bystanders.
     """
 
-    def __init__(self, cluster: Cluster, needs: Set[str], bystanders: Set[str] = frozenset()) -> None:
-        self._interface = _find_counting_interface(cluster, needs)
-        self._of_others: Encounters | None = None
-        if bystanders and isinstance(self._interface, CountsByNode):
-            self._of_others = Encounters(cluster, needs)
-            self._of_others._interface = self._interface.counting_without(bystanders)
+    def __init__(
+        self,
+        cluster: Cluster,
+        counter: CountsEncounters | None,
+        *,
+        is_disk_fault: bool,
+        of_others: Encounters | None = None,
+    ) -> None:
         self._cluster = cluster
-        self._is_disk_fault = "disks" in needs
+        self._counter = counter
+        self._is_disk_fault = is_disk_fault
+        self._of_others = of_others
         self._count_at_start: int | None = None
         self._began_s = asyncio.get_running_loop().time()
         self._injected_s = self._began_s
@@ -103,7 +107,7 @@ class Encounters:
         """Find out whether the fault, which is about to be lifted, reached the servers; None if that is unknown."""
         before = self._count_at_start
         now = await self._read_count(nodes)
-        if self._interface is None or now is None:
+        if self._counter is None or now is None:
             return None
 
         if before is None:
@@ -119,12 +123,12 @@ class Encounters:
             count = await self._count_connection_packets()
 
         if count > 0:
-            evidence = self._interface.encounter.format(f"{count:,}")
+            evidence = self._counter.encounter.format(f"{count:,}")
             return EncounterResult(
                 reached=True, evidence=evidence, only_bystanders=await self._has_spared_others(nodes)
             )
         reached = None if self._is_early() else False
-        return EncounterResult(reached=reached, evidence=self._interface.no_encounter)
+        return EncounterResult(reached=reached, evidence=self._counter.no_encounter)
 
     async def _has_spared_others(self, nodes: Sequence[str]) -> bool:
         """Whether there are bystanders, and no packet between the other nodes is known to have met the fault."""
@@ -135,10 +139,10 @@ class Encounters:
 
     async def _count_connection_packets(self) -> int:
         """Count the servers' packets that met the fault during our probes. TCP may not resend them before it ends."""
-        if not isinstance(self._interface, CountsConnectionPackets):
+        if not isinstance(self._counter, CountsConnectionPackets):
             return 0
         try:
-            return await self._interface.count_connection_packets()
+            return await self._counter.count_connection_packets()
         except InfrastructureError:  # an unreachable node is reported elsewhere
             return 0
 
@@ -149,10 +153,10 @@ class Encounters:
         return active_s < 2 * injection_s + GRACE_S
 
     async def _read_count(self, nodes: Sequence[str]) -> int | None:
-        if self._interface is None:
+        if self._counter is None:
             return None
         try:
-            return await self._interface.count_encounters(nodes)
+            return await self._counter.count_encounters(nodes)
         except InfrastructureError:  # an unreachable node is reported elsewhere
             return None
 
@@ -161,6 +165,21 @@ class Encounters:
             return True
         states = await on_each_node(nodes, self._cluster.processes.state)
         return all(state == "running" for state in states)
+
+
+def build_encounters(cluster: Cluster, needs: Set[str], bystanders: Set[str] = frozenset()) -> Encounters:
+    """Prepare to count the encounters with a fault that is about to be injected.
+
+    Args:
+        needs: The fault's `FaultKind.needs`, which select the fault interface to ask.
+        bystanders: Their packets are told from those of the other nodes.
+    """
+    counter = _find_counting_interface(cluster, needs)
+    is_disk_fault = "disks" in needs
+    of_others = None
+    if bystanders and isinstance(counter, CountsByNode):
+        of_others = Encounters(cluster, counter.counting_without(bystanders), is_disk_fault=is_disk_fault)
+    return Encounters(cluster, counter, is_disk_fault=is_disk_fault, of_others=of_others)
 
 
 def _find_counting_interface(cluster: Cluster, needs: Set[str]) -> CountsEncounters | None:

@@ -16,7 +16,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.faults.encounters import Encounters, with_evidence
+from splitbrain.harness.faults.encounters import Encounters, build_encounters, with_evidence
 from splitbrain.harness.faults.fault import FaultContext, FaultKind
 from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.partition import Partition
@@ -222,7 +222,7 @@ class FaultNemesis:
                 return op.fail(f"in-force: {rival.name} is not lifted yet")
 
         # Inject, and begin to count how often the servers run into the fault.
-        encounters = Encounters(self._cluster, runner.kind.needs, self._find_bystanders(runner))
+        encounters = build_encounters(self._cluster, runner.kind.needs, self._find_bystanders(runner))
         completion = await runner.inject(op, view)
         if runner.active is None:
             return completion

@@ -3,7 +3,8 @@
 - A node that is dead or paused sends no answers. So a successful operation that such a node took and answered while
   the fault was certainly in force refutes the fault's evidence.
 - A server that has exited is "stopped" after a kill, too. Such a kill hit nothing.
-- Packets of bystanders show that a fault reached the system only if the clients felt it, by errors or slow answers.
+- Packets of bystanders show that a fault reached the system only if the clients felt it, by more errors or slower
+  answers than outside the faults. What they felt while another fault was in force does not count.
 
 `checkers/health/evidence.py` decides what that means for the run.
 
@@ -13,6 +14,7 @@ refuted.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
@@ -22,6 +24,7 @@ import numpy.typing as npt
 
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.history import History
+from splitbrain.harness.history.op import MISMATCH
 from splitbrain.harness.history.operations import FAIL, OK
 from splitbrain.harness.history.servers import SERVER, ServerExit
 
@@ -29,8 +32,10 @@ SLOW_PERCENTILE: Final = 90
 SLOWDOWN_FACTOR: Final = 3
 SLOWDOWN_MIN_NS: Final = 10_000_000
 """Clients felt a fault if that percentile of their latencies grew by the factor, and by this much more."""
-ORDINARY_REFUSALS: Final = ("mismatch", "empty")
-UNFELT: Final = "only packets of services that are neither called nor hit met it, and the clients felt nothing"
+DEVIATIONS_MIN: Final = 4
+"""They also felt it if their errors exceed the usual number by this many standard deviations."""
+ORDINARY_REFUSALS: Final = (MISMATCH, "empty")
+UNFELT: Final = "it affected only bystanders, and clients saw no errors or delays"
 
 
 def assess_faults(history: History, exits: Sequence[ServerExit] = ()) -> list[FaultWindow]:
@@ -52,17 +57,23 @@ def assess_faults(history: History, exits: Sequence[ServerExit] = ()) -> list[Fa
 
 
 def _was_felt(history: History, fault: FaultWindow, faults: Sequence[FaultWindow]) -> bool:
-    """Whether an operation went wrong during a fault, or the answers were far slower than outside all faults."""
+    """Whether the clients fared worse while only this fault was in force than outside all faults."""
     operations = history.operations
-    during = _select_overlapping(history, fault)
-    for row in np.flatnonzero(during & (operations.status != OK)).tolist():
-        if operations.status[row] != FAIL:
-            return True
-        if not (history.events[int(operations.completion[row])].error or "").startswith(ORDINARY_REFUSALS):
-            return True
+    during_others = np.zeros(len(operations), dtype=bool)
+    for other in faults:
+        if other is not fault:
+            during_others |= _select_overlapping(history, other)
+    overlapping = _select_overlapping(history, fault)
+    during = overlapping & ~during_others
+    undisturbed = ~overlapping & ~during_others
 
     succeeded = operations.status == OK
-    undisturbed = ~np.any([_select_overlapping(history, other) for other in faults], axis=0)
+    indeterminate = ~succeeded & (operations.status != FAIL)
+    # Counted apart, so that routine aborts do not hide a few timeouts.
+    for went_wrong in (_select_failures(history), indeterminate):
+        if _are_more_frequent(went_wrong[during], went_wrong[undisturbed]):
+            return True
+
     latencies_ns = operations.response_ns - operations.invoke_ns
     during_ns = latencies_ns[succeeded & during]
     usual_ns = latencies_ns[succeeded & undisturbed]
@@ -70,6 +81,26 @@ def _was_felt(history: History, fault: FaultWindow, faults: Sequence[FaultWindow
         return False
     limit_ns = SLOWDOWN_FACTOR * np.percentile(usual_ns, SLOW_PERCENTILE) + SLOWDOWN_MIN_NS
     return bool(np.percentile(during_ns, SLOW_PERCENTILE) > limit_ns)
+
+
+def _select_failures(history: History) -> npt.NDArray[np.bool_]:
+    """Select the operations that failed, except for `ORDINARY_REFUSALS`. The result has shape (operations,)."""
+    operations = history.operations
+    failed: npt.NDArray[np.bool_] = operations.status == FAIL
+    for row in np.flatnonzero(failed).tolist():
+        error = history.events[int(operations.completion[row])].error or ""
+        failed[row] = not error.startswith(ORDINARY_REFUSALS)
+    return failed
+
+
+def _are_more_frequent(errors: npt.NDArray[np.bool_], usual_errors: npt.NDArray[np.bool_]) -> bool:
+    """Whether chance hardly explains so many errors. Each array says for some operations whether they went wrong."""
+    if not len(usual_errors):
+        return False
+    share = float(usual_errors.mean())
+    expected = share * len(errors)
+    deviation = math.sqrt(expected * (1 - share))
+    return int(errors.sum()) > math.ceil(expected + DEVIATIONS_MIN * deviation)
 
 
 def _select_overlapping(history: History, fault: FaultWindow) -> npt.NDArray[np.bool_]:

@@ -28,6 +28,8 @@ Version = tuple[Bounded, Bounded]
 
 NEMESIS: Final = "nemesis"
 """The process of every fault event; clients are whole numbers."""
+MISMATCH: Final = "mismatch"
+"""How the error of a compare-and-set begins that found another value."""
 INTERRUPTED: Final = "interrupted"
 """The `f` of the event that marks an early end of the main phase."""
 STOPPED: Final = "stopped: "

@@ -114,6 +114,7 @@ class Servers(msgspec.Struct, frozen=True, kw_only=True):
         late: The nodes that served none of the final reads, but a read after them.
         stalled: Which part of the system did no work at the end (`System.find_stalled`); "" if none.
         wrote_again: Whether the cluster accepted a write after the final reads, having refused the last ones before.
+        wrote_only_new_key: Whether it then accepted a write to a new key, but still refused the last write.
         are_nodes_assumed: Whether the client never said which node answered, so that the history names the one asked.
         leaders: The nodes that were seen to lead, one after another. The harness asks at each fault and at the end.
         only_leader_answers: What the system declares.
@@ -130,6 +131,7 @@ class Servers(msgspec.Struct, frozen=True, kw_only=True):
     late: tuple[str, ...] = ()
     stalled: str = ""
     wrote_again: bool = False
+    wrote_only_new_key: bool = False
     are_nodes_assumed: bool = False
     leaders: tuple[str, ...] = ()
     only_leader_answers: bool = False

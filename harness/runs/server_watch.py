@@ -39,7 +39,7 @@ from splitbrain.harness.history.servers import (
 )
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.runs.refused_writes import wait_for_a_write
+from splitbrain.harness.runs.refused_writes import FurtherWrites, wait_for_a_write
 
 QUERY_TIMEOUT_S: Final = 30.0
 """Deadline for one question to a node."""
@@ -83,7 +83,7 @@ class ServerWatch:
         self._overruns: list[Overrun] = []
         self._late: list[str] = []
         self._stalled = ""
-        self._wrote_again = False
+        self._further_writes = FurtherWrites()
         self._leaders: list[str] = []
         self._states: dict[str, str] = {}
         self._last_lines: dict[str, str] = {}
@@ -220,7 +220,8 @@ class ServerWatch:
             overruns=(*self._cluster.list_slow_stops(), *self._overruns),
             late=tuple(sorted(self._late)),
             stalled=self._stalled,
-            wrote_again=self._wrote_again,
+            wrote_again=self._further_writes.wrote_again,
+            wrote_only_new_key=self._further_writes.only_new_key,
             are_nodes_assumed=self._system.are_nodes_assumed(),
             leaders=tuple(self._leaders),
             only_leader_answers=self._system.only_leader_answers,
@@ -359,9 +360,8 @@ class ServerWatch:
             return
         if self._sees_states and any(self._states.get(node) != RUNNING for node in self._cluster.nodes):
             return
-        refusals = await wait_for_a_write(events, self._cluster.called, ask, deadline_s)
-        self._wrote_again = refusals == []
-        errors = [refusal.error or "" for refusal in refusals or ()]
+        self._further_writes = await wait_for_a_write(events, self._cluster.called, ask, deadline_s)
+        errors = [refusal.error or "" for refusal in self._further_writes.refusals]
         if not errors or any(error.startswith(CLIENT_ERRORS) for error in errors):
             return
         waited_s = asyncio.get_running_loop().time() - self._recovery_began_s

@@ -51,7 +51,7 @@ class Draw:
         columns: Everything else that varies between rounds, including these settings.
         usual: The columns that a plain run has too, so that `describe` leaves them out.
         has_other_size: Whether the hunt has changed a number of nodes that works. The system need not support another.
-        follows_service: Whether an earlier round was served. A client that is wrong now is so only for this workload.
+        cluster_has_served: Whether an earlier round was served. A wrong client is then wrong only for this workload.
         picks: Its choices, as the `Balancer` knows them.
     """
 
@@ -62,7 +62,7 @@ class Draw:
     columns: tuple[Column, ...] = ()
     usual: frozenset[Column] = frozenset()
     has_other_size: bool = False
-    follows_service: bool = False
+    cluster_has_served: bool = False
     picks: tuple[Hashable, ...] = ()
 
     def describe(self, *, briefly: bool = False) -> str:
@@ -176,7 +176,7 @@ class Round(Case[RoundFacts]):
         try:
             finished = context.execute(test, [] if self.is_simulated else [stopwatch], is_search=True)
         except MistakeInPlanError as mistake:
-            is_client_useless = isinstance(mistake.__cause__, WrongClientError) and not self.draw.follows_service
+            is_client_useless = isinstance(mistake.__cause__, WrongClientError) and not self.draw.cluster_has_served
             if not self.may_be_unsupported or is_client_useless:
                 raise
             facts = RoundFacts(supported=test.system.find_operations())

@@ -277,7 +277,7 @@ class Swarm:
             columns=(*setup_values, *settings, *load_values),
             usual=frozenset({*usual_values, *usual_load_values}),
             has_other_size=self._has_served and plan.nodes != self.plan.nodes,
-            follows_service=self._has_served,
+            cluster_has_served=self._has_served,
             picks=tuple(picks.chosen),
         )
         return msgspec.structs.replace(plan, **changes), draw

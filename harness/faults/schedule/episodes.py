@@ -405,7 +405,7 @@ def _stale_candidate(draw: FaultMaker) -> list[PlannedFault]:
 def _stale_after_restart(draw: FaultMaker) -> list[PlannedFault]:
     """After an election, cut a follower off and restart all nodes. It returns just when the next leader is paused.
 
-    If generations start again after the restart, the follower's old log looks newer than the others. That takes the
+    If generations start again after the restart, the follower's old log looks newer than the others. This needs the
     election: without it, the old log may have only the first generation, too.
     """
     election = draw.fault("pause", "leader", draw.elections(0.1, 0.3), until="served")

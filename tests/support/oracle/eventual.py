@@ -6,7 +6,7 @@ A history is eventually consistent if each read can be given a set of additions 
 - none of them failed, or began after the read ended,
 - a final read sees all that were acknowledged before it began, and of a set all that an earlier, ordinary read saw.
 
-A final read that was repeated with success at its node is an ordinary one.
+A final read that was repeated at its node is an ordinary one, whether or not the repetition succeeded.
 
 The oracle tries every such choice. Source: Burckhardt, "Principles of eventual consistency" (2014), on visibility.
 """
@@ -59,7 +59,7 @@ def list_calls(events):
             call.outcome = op.type
             call.result = op.value
     answered = [call for call in calls if call.node and call.outcome == "ok"]
-    for earlier, later in product(answered, repeat=2):
+    for earlier, later in product(answered, calls):
         if earlier.node == later.node and earlier.end < later.start:
             earlier.is_final = False
     return calls

@@ -218,7 +218,7 @@ DAMAGES = {
     "_need_affected_traffic": keep_only_a_partition_that_affects_no_traffic,
     "_need_operations_during_faults": move_the_faults_before_all_operations,
     "_note_faults_without_proof": lambda copy: change_all(copy.faults("start-kill"), without_proof=True),
-    "_note_doubts_of_checkers": add_a_checker_with_a_doubt,
+    "_note_checker_caveats": add_a_checker_with_a_doubt,
     "_note_skipped_faults": remove_the_kill,
     "_note_an_unchanged_leader": lambda copy: copy.servers.update(leaders=[]),
     "_need_several_nodes": let_one_node_answer,

@@ -8,6 +8,7 @@ import pytest
 from splitbrain.checkers.health.exits import check_servers
 from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.servers import NOT_LISTENING, ServerExit, Servers
+from splitbrain.harness.history.upgrades import NodeUpgrade
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve
@@ -56,6 +57,22 @@ def test_an_exit_names_the_crash_after_which_the_server_was_started():
     faults = [crash, fault("kill", node="n1"), fault("partition")]
     (anomaly,) = check_servers(Servers(exits=(server_exit,), states={"n2": "stopped"}, events=1), faults).anomalies
     assert "That start followed a power failure at 10.0 s, just after `log` is renamed. " in anomaly.sentence
+
+
+@pytest.mark.parametrize(
+    ("started_s", "earlier_exits", "upgrades"),
+    [
+        pytest.param(40, [], [], id="long after the lifting"),
+        pytest.param(22, [], [NodeUpgrade(node="n2", stopping_ns=21 * SECOND_NS)], id="an upgrade"),
+        pytest.param(
+            22, [ServerExit(node="n2", code=1, last_lines="", started_s=19.5, noticed_s=21)], [], id="an exit"
+        ),
+    ],
+)
+def test_an_exit_names_no_crash_if_another_start_lies_between(started_s, earlier_exits, upgrades):
+    server_exit = ServerExit(node="n2", code=1, last_lines="oh", started_s=started_s, noticed_s=41)
+    servers = Servers(exits=(*earlier_exits, server_exit), states={"n2": "stopped"}, events=1)
+    assert "That start followed" not in check_servers(servers, [fault("kill")], upgrades).anomalies[-1].sentence
 
 
 def test_a_server_may_stop_after_a_random_failure_of_its_simulated_disk():

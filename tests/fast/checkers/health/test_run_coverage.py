@@ -445,3 +445,26 @@ def test_the_pauses_of_a_workload_between_bursts_are_no_outage():
     story.event(NEMESIS, "info", FINAL_READS)
     story.read(1, None)
     assert "unavailable" not in describe_gaps("operations", story)
+
+
+def test_a_redirected_write_does_not_excuse_sessions_that_never_hop():
+    story = Story()
+    story.event(0, "invoke", "write", 1, node="n2")
+    story.event(0, "ok", "write", 1, node="n1")
+    story.event(0, "invoke", "read", node="n1")
+    story.event(0, "ok", "read", 1, node="n1")
+    gaps = describe_gaps("sessions", story, nodes=3, workload="session", options={"client": "./client"})
+    assert "No session read its own write from a different node." in gaps
+
+
+def test_an_outage_that_only_a_late_crash_point_excuses_is_reported():
+    story = Story()
+    add_writes(story, 5)
+    add_writes(story, 18, end="fail")
+    crash = story.fault("start", "kill")
+    story.events[crash].value["crash_point"] = "just before a file is synced"
+    story.fault("stop", "kill")
+    add_writes(story, 2, end="fail")
+    [gap] = weigh(story)["operations"].gaps
+    assert gap.is_tolerated
+    assert gap.detail.startswith("No operation succeeded in the last 20.")

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.environments.docker.network import IptablesNet
-from splitbrain.harness.faults.encounters import Encounters, with_evidence
+from splitbrain.harness.faults.encounters import build_encounters, with_evidence
 from splitbrain.harness.faults.fault import FaultContext
 from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.plan import Plan
@@ -46,7 +46,7 @@ def test_the_lifting_says_if_only_a_bystander_met_the_cut(source, destination, o
 
     async def count():
         net = IptablesNet(SimpleNamespace(nodes=tuple(ADDRESSES), addresses=ADDRESSES, check=check))
-        encounters = Encounters(SimpleNamespace(net=net, processes=None), {"net"}, bystanders={"n3"})
+        encounters = build_encounters(SimpleNamespace(net=net, processes=None), {"net"}, bystanders={"n3"})
         await encounters.start_counting(["n2"])
         dropped["packets"] += 9
         return with_evidence({}, await encounters.find_result(["n2"]))

@@ -128,3 +128,25 @@ def test_packets_of_bystanders_count_only_if_the_clients_felt_the_fault(during: 
     events = fault("partition", 1, during, reached=True, only_bystanders=True)
     [window] = assess_faults(make_history(*operation(), *events))
     assert window.had_effect == had_effect
+
+
+@pytest.mark.parametrize(
+    ("during", "had_effect"),
+    [
+        pytest.param(operation("fail") * 12 + operation() * 18, False, id="as many aborts as ever"),
+        pytest.param(operation("fail") * 30, True, id="only aborts"),
+        pytest.param(operation("fail") * 9 + operation() * 20 + operation("info"), True, id="a new timeout"),
+    ],
+)
+def test_routine_errors_do_not_show_that_a_fault_was_felt(during: list[Op], had_effect: bool) -> None:
+    usual = operation("fail") * 10 + operation() * 20
+    [window] = assess_faults(make_history(*usual, *fault("partition", 1, during, reached=True, only_bystanders=True)))
+    assert window.had_effect == had_effect
+
+
+@pytest.mark.parametrize("suffering", [operation("fail"), slow_operation()])
+def test_what_clients_felt_during_another_fault_does_not_count(suffering: list[Op]) -> None:
+    during = [*operation(), *fault("restart", 2, suffering)]
+    events = fault("partition", 1, during, reached=True, only_bystanders=True)
+    partition, _ = assess_faults(make_history(*operation(), *events))
+    assert not partition.had_effect

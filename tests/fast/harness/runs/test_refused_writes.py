@@ -46,7 +46,7 @@ def test_only_a_cluster_that_refuses_writes_until_the_deadline_is_blamed(ends, a
 
         return await wait_for_a_write(story.history().events, ["n1", "n2"], ask, began_s + 30)
 
-    assert bool(run_virtual(probe())) == is_blamed
+    assert bool(run_virtual(probe()).refusals) == is_blamed
 
 
 PLAN = Plan(nodes=1, own_faults={"blackout": OwnFault(inject="true", lift="true")})
@@ -106,10 +106,27 @@ def test_without_further_writes_only_long_refusals_outside_the_faults_count(stor
 @pytest.mark.parametrize(("after_s", "accepts"), [(6, False), (20, True)])
 def test_further_writes_decide_also_where_servers_cannot_be_seen(kind, functions, after_s, accepts):
     story = tell_of_refusals(kind=kind, after_s=after_s, **functions)
-    written = []
 
     async def ask(_node, op):
         return op.ok() if accepts or op.f == "dequeue" else op.fail("read-only")
+
+    gaps = list_gaps_after_further_writes(story, ask)
+    assert ["still accepted no write" in gap.detail for gap in gaps] == ([] if accepts else [True])
+
+
+@pytest.mark.parametrize(
+    ("error", "caveats"), [("read-only", ["only a new key could be written at the end"]), ("mismatch", [])]
+)
+def test_a_write_to_a_new_key_does_not_hide_that_the_tested_key_refuses(error, caveats):
+    async def ask(_node, op):
+        return op.fail(error) if op.f == "write" and op.key == "k" else op.ok()
+
+    gaps = list_gaps_after_further_writes(tell_of_refusals(after_s=20), ask)
+    assert [gap.caveat for gap in gaps] == caveats
+
+
+def list_gaps_after_further_writes(story, ask):
+    written = []
 
     async def watch():
         system = SimpleNamespace(lifecycle=Lifecycle(), only_leader_answers=False, are_nodes_assumed=bool)
@@ -123,5 +140,4 @@ def test_further_writes_decide_also_where_servers_cannot_be_seen(kind, functions
         watcher.write(SimpleNamespace(write=lambda _name, content: written.append(content)))
 
     run_virtual(watch())
-    gaps = list_gaps(story, parse_servers(written[0]))
-    assert ["still accepted no write" in gap.detail for gap in gaps] == ([] if accepts else [True])
+    return list_gaps(story, parse_servers(written[0]))
