@@ -196,7 +196,8 @@ def test_too_few_machines_or_a_system_that_is_not_installed_are_refused(machines
 def test_the_command_runs_a_test_over_ssh(
     machines: Machines, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    short = ["--time-limit", "3", "--quiet-period", "0.3", "--interval", "0.5", "--duration", "0.5", "--seed", "2"]
+    # There is time for a second kill: the first finds no follower if the cut before it has caused an election.
+    short = ["--time-limit", "8", "--quiet-period", "0.3", "--interval", "0.5", "--duration", "0.5", "--seed", "2"]
     # The leader is spared: on a slow machine, elections would leave so short a run too few successes.
     faults = ["--nemesis", "kill,partition", "--target", "follower-1", "--partition", "isolate"]
     output = ["--json", "--store", str(tmp_path / "run s")]
