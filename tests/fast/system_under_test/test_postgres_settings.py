@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from typing import Any
-from unittest.mock import MagicMock
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
@@ -33,6 +33,19 @@ def test_a_single_node_waits_for_no_standby(replication: str) -> None:
     cluster = Members((Address("n1", "n1", {"client": 1}, has_data=False),))
     options = {"replication": replication, "synchronous_commit": "on"}
     assert "synchronous_standby_names" not in postgres.choose_settings(cluster.nodes[0], cluster, options)
+
+
+@pytest.mark.parametrize(
+    ("found", "before"), [("", []), ("/data/db/postmaster.pid\n", [["rm", "/data/db/postmaster.pid"]])]
+)
+def test_an_empty_lock_file_is_deleted_before_a_start(
+    found: str, before: list[list[str]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Address, "run", AsyncMock(return_value=found))
+    cluster = Members((Address("n1", "n1", {"client": 1}, data="/data"),))
+    options = {"replication": "async", "synchronous_commit": "on"}
+    start = asyncio.run(postgres.SYSTEM.start(cluster.nodes[0], cluster, options))
+    assert list(map(list, start.before)) == before
 
 
 def test_a_cluster_that_already_runs_gets_its_table_once_at_its_own_port(monkeypatch: pytest.MonkeyPatch) -> None:
