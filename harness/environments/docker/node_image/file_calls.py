@@ -16,7 +16,8 @@ names. So it writes to a pipe that sends SIGSTOP to its writer (`F_SETSIG`): aft
 thread stand still until we continue them. At a crash point we don't, until the harness kills the server or gives up.
 
 A seccomp filter lets all other calls pass at full speed. So the other threads of a server that is held go on, and
-answer clients, until they open or sync a file themselves. With `run` strace installs that filter, and else traced.c.
+answer clients, until they make such a call themselves. With `run` strace installs that filter, and reports every open.
+With `attach` traced.c installs it, and reports only the opens that can create or empty a file.
 
 Limits: writes to a mapped file, `msync` and io_uring are not seen.
 """
@@ -56,8 +57,9 @@ EVENTS = {
     "rmdir": "remove",
 }
 """The event of each system call. Opening a file is "create" if that makes it, and else counts only with O_TRUNC."""
-THREAD_STARTS = ("set_robust_list", "sigaltstack")
-"""strace stops a new thread at every call until it makes a traced one. Threads of glibc and Go begin with these."""
+THREAD_STARTS = ("set_robust_list", "set_tid_address", "sigaltstack")
+"""strace stops a new thread at every call until it makes a traced one. Threads of glibc and Go, and processes of musl,
+begin with these."""
 CALL = re.compile(r"(\d+) +(\w+)\((.*)")
 RESUMED = re.compile(r"(\d+) +<\.\.\. \w+ resumed>")
 SUCCEEDED = re.compile(r"\) += \d+$")

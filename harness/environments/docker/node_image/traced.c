@@ -7,6 +7,7 @@
  * Limits: as under `strace --seccomp-bpf`, set-user-ID programs gain no rights.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
 #include <stdbool.h>
@@ -25,6 +26,18 @@
 /* Two instructions: report the call if it has this number, and else go on. */
 #define REPORT(call) BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, call, 0, 1), BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_TRACE)
 
+/* The filter reads 32 bits at a time. This is the place of an argument's lower half. */
+#define ARGUMENT(position) (offsetof(struct seccomp_data, args[position]) + (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__ ? 4 : 0))
+
+/* Five instructions: report an open only if its flags can create or empty a file. Most opens do neither, and a server
+ * that starts a process for each connection makes so many that it would hardly serve. */
+#define REPORT_OPEN(call, flags_position) \
+    BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, call, 0, 4), \
+    BPF_STMT(BPF_LD | BPF_W | BPF_ABS, ARGUMENT(flags_position)), \
+    BPF_JUMP(BPF_JMP | BPF_JSET | BPF_K, O_CREAT | O_TRUNC, 0, 1), \
+    BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_TRACE), \
+    BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)
+
 /* The calls are EVENTS and THREAD_STARTS of file_calls.py. */
 static struct sock_filter FILTER[] = {
     BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
@@ -33,10 +46,11 @@ static struct sock_filter FILTER[] = {
     REPORT(SYS_fdatasync),
     REPORT(SYS_truncate),
     REPORT(SYS_ftruncate),
-    REPORT(SYS_openat),
+    REPORT_OPEN(SYS_openat, 2),
     REPORT(SYS_mkdirat),
     REPORT(SYS_unlinkat),
     REPORT(SYS_set_robust_list),
+    REPORT(SYS_set_tid_address),
     REPORT(SYS_sigaltstack),
 #ifdef SYS_renameat
     REPORT(SYS_renameat),
@@ -44,7 +58,7 @@ static struct sock_filter FILTER[] = {
 #ifdef SYS_open /* newer processors have none of these */
     REPORT(SYS_rename),
     REPORT(SYS_creat),
-    REPORT(SYS_open),
+    REPORT_OPEN(SYS_open, 1),
     REPORT(SYS_mkdir),
     REPORT(SYS_unlink),
     REPORT(SYS_rmdir),
