@@ -61,8 +61,8 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
             still until it is lifted. "shifts clocks": wall clocks are wrong. "fails over": another node is promoted.
             "disturbs clients": messages between clients and servers are lost or late.
         damage: When a server that it hit may exit. "none": never. "while active": if it ran during the fault. "while
-            recovering": also if it was started just after the fault. "until restarted": as "while active", and it may
-            also refuse to serve until its next start. "permanent": at any later time, and for good.
+            recovering": also if it was started just after the fault. "until restarted": if it ran during the fault,
+            at any time until its next start; it may also refuse to serve. "permanent": at any later time, and for good.
         voids_promises: Whether no system promises anything once it has struck. What goes wrong from then on, on any
             node, is reported as not promised.
         loses_unsynced: Whether its nodes lose power, and with it all data that they have not synced.

@@ -41,7 +41,9 @@ def fault(kind, node="n2"):
         ([fault("corrupt")], 50, 60, False),
         ([fault("corrupt")], 0, 9, True),
         ([fault("disk-full", node="n1")], 0, 15, True),
-        ([fault("disk-full")], 0, 40, True),
+        ([fault("memory")], 0, 40, True),
+        ([fault("disk-failed-write")], 0, 40, False),
+        ([fault("disk-failed-write")], 30, 40, True),
         ([fault("disk-full")], 19.5, 21, True),
     ],
 )
