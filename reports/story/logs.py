@@ -48,7 +48,8 @@ LINES_MAX: Final = 20_000
 EPOCH_S: Final = 1e8
 """A number of seconds above this counts from 1970, not from the start of the cluster."""
 SECOND_NS: Final = 1_000_000_000
-_SECONDS: Final = re.compile(r"^\s*(\d+\.\d+)\s+")
+_SECONDS: Final = re.compile(r"^\s*(\d{1,10}\.\d+)\s+")
+_NUMBER: Final = re.compile(r"\d{1,19}")
 _DATE: Final = re.compile(
     r"(\d{4})[-/](\d\d)[-/](\d\d)[T ](\d\d):(\d\d):(\d\d)(?:[.,](\d{1,9}))?\s*(Z|UTC|[+-]\d\d:?\d\d)?"
 )
@@ -276,7 +277,7 @@ def _find_message(line: str) -> str:
 
 
 def _make_event(time_ns: int, kind: str, log: LogLine, groups: Mapping[str, str | None]) -> LogEvent:
-    numbers = {name: int(text) for name, text in groups.items() if name != "leader" and text and text.isdecimal()}
+    numbers = {name: int(text) for name, text in groups.items() if name != "leader" and _NUMBER.fullmatch(text or "")}
     log_end = None
     if "end_index" in numbers:
         log_end = (numbers.get("end_generation", 0), numbers["end_index"])

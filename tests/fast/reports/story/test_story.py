@@ -312,6 +312,14 @@ def test_a_line_with_a_date_keeps_its_decimal_numbers(tmp_path: Path) -> None:
     assert event.log.text == line
 
 
+def test_a_number_of_thousands_of_digits_is_neither_a_time_nor_a_generation(tmp_path: Path) -> None:
+    digits = "9" * 5000
+    (tmp_path / "n1").mkdir()
+    (tmp_path / "n1" / "etcd.log").write_text(f"{digits}.5 leader 1\n3.5 leader {digits}\n")
+    [event] = read_events(tmp_path, {"elected": r"leader (?P<generation>\d+)"}, ORIGIN)
+    assert (event.log.line, event.generation) == (2, 0)
+
+
 def test_symbolic_links_and_logs_of_nodes_with_a_changed_clock_are_not_read(tmp_path: Path) -> None:
     line = "3.5 leader of generation 4, log ends at (3, 17)\n"
     (tmp_path / "secret").write_text(line)
