@@ -200,7 +200,8 @@ class Volume:
                 torn.append(phrase)
         lost_bytes = self._count_lost_bytes(before)
         self.resume_watcher()
-        return PowerLoss(lost_bytes, [*undone[:PHRASES_MAX], *torn[:PHRASES_MAX]], blind_spot)
+        phrases = [_escape_bytes(phrase) for phrase in (*undone[:PHRASES_MAX], *torn[:PHRASES_MAX])]
+        return PowerLoss(lost_bytes, phrases, blind_spot)
 
     def fill(self) -> None:
         """Allocate all free space to a filler file."""
@@ -365,6 +366,11 @@ class Volume:
             if name in contents:
                 after[name] = _read_start(Path(entry), len(contents[name]))
         return count_lost_bytes(contents, after)
+
+
+def _escape_bytes(phrase: str) -> str:
+    """A history holds only UTF-8, but the name of a file may have any bytes."""
+    return os.fsencode(phrase).decode(errors="backslashreplace")
 
 
 def _identify(path: Path) -> tuple[int, bytes]:

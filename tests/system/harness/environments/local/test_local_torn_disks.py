@@ -113,6 +113,19 @@ def test_a_power_failure_says_which_names_it_has_undone(volume: Volume) -> None:
     pytest.fail("no name was lost")
 
 
+def test_a_name_that_is_not_utf_8_is_escaped(volume: Volume) -> None:
+    path = volume.folder / DATA / os.fsdecode(b"log-\xff")
+    for seed in range(20):
+        save(path, "synced")
+        sync(path.parent)
+        with path.open("a") as file:
+            file.write("x" * 10_000)
+        if damage := volume.lose_power_tearing(seed).damage:
+            assert damage[0].startswith("log-\\xff is torn")
+            return
+    pytest.fail("no file was torn")
+
+
 def make_tree(data: Path) -> None:
     for folder in ("a", "a/tree.tmp", "b"):
         (data / folder).mkdir()
