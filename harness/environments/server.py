@@ -144,11 +144,15 @@ def _extract_numbers(text: str) -> list[int]:
 
 
 def find_missing(executables: Sequence[str], search_path: Sequence[str]) -> str:
-    """Return the first name that is not on the path, or absolute glob that matches nothing; "" if there is none."""
+    """Return the first name that is not on the path, or absolute glob that matches nothing; "" if there is none.
+
+    A file without a suffix is a program, and counts only if it may be executed. A jar or a library need not be.
+    """
     path = extend_path(os.environ.get("PATH", os.defpath), search_path)
     for name in executables:
         if name.startswith("/"):
-            is_installed = bool(glob.glob(name))  # noqa: PTH207 (the pattern is absolute)
+            files = glob.glob(name)  # noqa: PTH207 (the pattern is absolute)
+            is_installed = any(Path(file).suffix or os.access(file, os.X_OK) for file in files)
         else:
             is_installed = shutil.which(name, path=path) is not None
         if not is_installed:
@@ -397,7 +401,8 @@ def find_daemon(old_session: int | None) -> int | None:
 def keep(command: ServerCommand, started: Callable[[], object]) -> int:
     """Start the command, call `started`, and return its exit status when none of its processes is left."""
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    environment = {**os.environ, **command.environment}
+    # A story takes the times in a log for UTC unless they name their zone.
+    environment = {**os.environ, "TZ": "UTC", **command.environment}
     environment["PATH"] = extend_path(environment.get("PATH", os.defpath), command.search_path)
     try:
         if command.boot_id:

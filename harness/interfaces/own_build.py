@@ -12,8 +12,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from splitbrain.harness.base.errors import PlanError
+
 PROGRAM_FOLDERS: Final = ("bin", "sbin", ".")
 JAR_FOLDERS: Final = ("lib", "libs", ".")
+SPECIAL_CHARACTERS: Final = ":*?[{$"
+"""These have a meaning in a search path. The build would not be found there, and the installed product would run."""
 
 
 def names_folder(version: str) -> bool:
@@ -39,9 +43,17 @@ class OwnBuild:
 
     Attributes:
         folder: Its absolute path. It need not exist: a stored run must open after its build is gone.
+
+    Raises:
+        PlanError: The path cannot be part of a search path.
     """
 
     folder: Path
+
+    def __post_init__(self) -> None:
+        for character in SPECIAL_CHARACTERS:
+            if character in str(self.folder):
+                raise PlanError(f"The path of a build cannot contain {character!r}: rename or move {self.folder}.")
 
     @property
     def search_path(self) -> list[str]:
@@ -68,6 +80,11 @@ class OwnBuild:
             return [self._find([f"{product}*.jar"], JAR_FOLDERS), *programs]
         names = [name for name in programs if "/" not in name]
         return [self._find(names or [product], PROGRAM_FOLDERS), *programs]
+
+    def describe_lack(self, product: str, server: str) -> str:
+        """Say that the first entry of `locate` is missing, or may not be executed."""
+        noun = "" if server.endswith(".jar") else "executable "
+        return f"{self.folder} is no build of {product}: there is no {noun}{server}"
 
     def _find(self, patterns: Sequence[str], subfolders: Sequence[str]) -> str:
         """Return the first file that matches, or else where the first pattern is expected."""

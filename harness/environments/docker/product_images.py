@@ -35,6 +35,7 @@ from splitbrain.harness.environments.docker.images import (
     is_present,
     pull,
 )
+from splitbrain.harness.environments.server import find_missing
 from splitbrain.harness.interfaces.own_build import OwnBuild
 from splitbrain.harness.interfaces.product_protocol import OFFICIAL, RECIPE, Image
 from splitbrain.harness.interfaces.progress import Tell
@@ -164,8 +165,8 @@ def why_no_image(product: System, chosen: str) -> str:
     """Why this value of `--image` cannot work for a product on any machine; "" if it may."""
     if chosen and not IMAGE_NAME.fullmatch(chosen):
         return f"{chosen!r} is not the name of an image, which is NAME or NAME:TAG, with NAME in lower case"
-    if product.own_build and not Path(product.executables[0]).is_file():
-        return f"{product.own_build.folder} is no build of {product.name}: there is no {product.executables[0]}"
+    if product.own_build and find_missing(product.executables[:1], search_path=()):
+        return product.own_build.describe_lack(product.name, product.executables[0])
     if chosen == OFFICIAL and not product.image:
         return f"{product.name} has no official image; leave out --image, or name an image"
     if chosen == RECIPE and product.recipe() is None:

@@ -282,7 +282,7 @@ def test_the_help_of_etcd_has_its_own_defaults_and_options(capsys: Output) -> No
         ("postgres@12.3 --image recipe", 0, "image: our own build of postgres 12.3"),
         ("redis@7.4 --image recipe", 254, "redis 7.4 has no recipe"),
         ("etcd@3.3.8 --image recipe", 254, "etcd 3.3.8 has no recipe"),
-        ("etcd@/no/such", 254, "/no/such is no build of etcd: there is no /no/such/bin/etcd"),
+        ("etcd@/no/such", 254, "/no/such is no build of etcd: there is no executable /no/such/bin/etcd"),
         ("zookeeper@/no/such", 254, "there is no /no/such/lib/zookeeper*.jar"),
         ("etcd --upgrade-to /no/such", 254, "--upgrade-to takes no folder"),
         ("mysql@8.0.29", 254, "too old"),

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import SetupError
+from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.cli.subject import find_subject
 from splitbrain.harness.environments import server
-from splitbrain.harness.environments.docker.product_images import _add_own_build
+from splitbrain.harness.environments.docker.product_images import _add_own_build, why_no_image
 from splitbrain.harness.environments.installed import expand_search_path
 from splitbrain.harness.environments.local.node import require_installed
 from splitbrain.harness.interfaces.own_build import OwnBuild
@@ -41,6 +41,20 @@ def test_a_folder_without_the_product_is_refused_although_the_product_is_install
     system = registry.load("systems", f"etcd@{tmp_path}")
     with pytest.raises(SetupError, match=f"{tmp_path}/bin/etcd"):
         require_installed(system, system.executables)
+
+
+def test_a_server_that_may_not_be_executed_is_refused(tmp_path: Path) -> None:
+    make_file(tmp_path / "etcd").chmod(0o644)
+    system = registry.load("systems", f"etcd@{tmp_path}")
+    with pytest.raises(SetupError, match=f"no executable {tmp_path}/etcd"):
+        require_installed(system, system.executables)
+    assert f"no executable {tmp_path}/etcd" in why_no_image(system, "")
+
+
+@pytest.mark.parametrize("folder", ["/src/a:b", "/src/etcd[1]", "/src/$HOME"])
+def test_a_folder_that_a_search_path_cannot_hold_is_refused(folder: str) -> None:
+    with pytest.raises(PlanError, match="rename or move"):
+        registry.load("systems", f"etcd@{folder}")
 
 
 def test_a_product_in_java_starts_from_the_jars_of_the_build_alone(tmp_path: Path) -> None:

@@ -116,6 +116,14 @@ def test_all_processes_are_killed_when_the_first_one_exits(keeper: subprocess.Po
     assert keeper.stdout.read() == b"The server's first process ended, so the 2 others are killed.\n"
 
 
+def test_a_server_logs_in_utc_whatever_the_zone_of_its_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TZ", "EST5")
+    with attend("date", "+%z") as process:
+        process.wait(120)
+        assert process.stdout is not None
+        assert b"+0000" in process.stdout.read()
+
+
 def test_a_command_that_does_not_exist_is_named() -> None:
     with attend("/nonexistent/server") as process:
         assert process.wait(120) != 0
