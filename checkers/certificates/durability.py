@@ -1,7 +1,8 @@
 """Re-checks verdicts on durability.
 
 Definition (the D of ACID: Härder and Reuter, "Principles of transaction-oriented database recovery", 1983). A write
-that was acknowledged survives every later fault: a final read of its key returns it, or a write that may be later.
+that was acknowledged survives every later fault: a final read of its key returns it, or a write that may be later. A
+value that no operation tried to write is neither.
 
 Final reads are those that began after the last fault and the last operation that is not a read. A certificate's field
 `by` says what "later" means for a key:
@@ -48,7 +49,8 @@ def verify_durability(history: History, verdict: Verdict) -> Checks:
     """Check each key that was written, or each anomaly."""
     accesses = accesses_of(history)
     main_phase_end = _find_main_phase_end(history)
-    keys = {key: _DurableKey(accesses, key, main_phase_end) for key in accesses.by_key}
+    tried = _find_tried_writes(history)
+    keys = {key: _DurableKey(accesses, key, main_phase_end, tried) for key in accesses.by_key}
     if verdict.answer == "invalid":
         return [partial(_check_lost_write, keys, anomaly) for anomaly in verdict.anomalies]
 
@@ -74,10 +76,22 @@ def _find_main_phase_end(history: History) -> int:
     return end
 
 
+def _find_tried_writes(history: History) -> set[tuple[bytes, bytes]]:
+    """The key and the value of each write and compare-and-set, even if it failed."""
+    tried = set()
+    for event in history.events:
+        if event.type == "invoke" and event.f == "write":
+            tried.add((json_of(event.key), json_of(event.value)))
+        elif event.type == "invoke" and event.f == "cas" and isinstance(event.value, list) and event.value:
+            tried.add((json_of(event.key), json_of(event.value[-1])))
+    return tried
+
+
 class _DurableKey:
     """All reads and writes of one key. `final_reads` and `acknowledged` writes are by invocation."""
 
-    def __init__(self, accesses: Accesses, key: bytes, main_phase_end: int) -> None:
+    def __init__(self, accesses: Accesses, key: bytes, main_phase_end: int, tried: set[tuple[bytes, bytes]]) -> None:
+        self._tried = tried
         self.initial = accesses.initial
         self.is_versioned = key in accesses.versioned
         self.accesses = accesses.by_key[key]
@@ -88,6 +102,11 @@ class _DurableKey:
                 self.acknowledged[access.invoke] = access
             elif not access.wrote and access.invoke > main_phase_end:
                 self.final_reads[access.invoke] = access
+
+    def is_saved_by(self, read: TracedAccess, write: TracedAccess, by: str) -> bool:
+        """Whether a final read may show that this write has survived."""
+        is_garbage = read.value != self.initial and (read.key, read.value) not in self._tried
+        return not is_garbage and self.may_reflect(read, write, by)
 
     def may_reflect(self, read: TracedAccess, write: TracedAccess, by: str) -> bool:
         """Whether a read may have returned this write or a later one."""
@@ -171,7 +190,7 @@ def _check_lost_write(keys: Mapping[bytes, _DurableKey], anomaly: Anomaly) -> st
     if by == "versions" and not key.is_versioned:
         return "the versions are missing or contradict each other."
     for read in key.final_reads.values():
-        if key.may_reflect(read, key.acknowledged[index], by):
+        if key.is_saved_by(read, key.acknowledged[index], by):
             return f"the final read {read.invoke} may show the write {index} or a later one."
     return ""
 
@@ -189,7 +208,7 @@ def _check_final_read(key: _DurableKey, entry: Mapping[str, Any] | None) -> str:
     for write in key.acknowledged.values():
         if entry["by"] == "versions" and write.operation.version is None:
             return f"the write {write.invoke} has no version to compare."
-        if not key.may_reflect(read, write, entry["by"]):
+        if not key.is_saved_by(read, write, entry["by"]):
             return f"the final read {read.invoke} is older than the write {write.invoke}."
     return ""
 

@@ -15,6 +15,9 @@ reads ran out before its turn: then its writes are merely not verified.
     write 17 → ok (1.9)   …   final reads: 12 (1.4), 17 (1.9)      17 is there
     write 17 → ok (1.9)   …   final reads: 23 (2.1), 23 (2.1)      23 overwrote it
 
+A final read of a value that no operation tried to write shows no write, so it does not count. If a key has only such
+final reads, its last write is reported as lost, and the anomaly is a `garbage-read`.
+
 If a value was written twice, a write counts as lost only if that holds whichever of the two was read.
 
 A write is verified if a final read returns it. An overwritten write is neither verified nor lost, so the number of lost
@@ -69,11 +72,16 @@ _WRITE: Final = False
 
 
 class LostWrite(NamedTuple):
-    """A lost write, the kind of evidence ("versions" or "real-time"), and the newest final read."""
+    """A lost write, the kind of evidence ("versions" or "real-time"), and the newest final read.
+
+    Attributes:
+        is_garbled: Whether all final reads returned values that nobody wrote.
+    """
 
     write: KeyAccess
     by: str
     final: KeyAccess
+    is_garbled: bool
 
 
 @dataclass(frozen=True)
@@ -154,6 +162,11 @@ class _KeyHistory:
                 sightings.append(Sighting(access, token, rank))
         return sightings
 
+    def drop_garbage(self, reads: Sequence[KeyAccess]) -> list[KeyAccess]:
+        """Leave out the reads of values that no operation tried to write."""
+        known = {self.initial, *(access.token for access in self.accesses if not access.reads)}
+        return [read for read in reads if read.token in known]
+
     def find_verified(self, final_reads: Sequence[KeyAccess]) -> list[KeyAccess]:
         """Find the acknowledged writes that one of these reads certainly returned."""
         if self.is_versioned:
@@ -226,13 +239,15 @@ class _LossFinder:
 
     def _judge_key(self, name: Any, key: _KeyHistory, final_reads: Sequence[KeyAccess]) -> set[int]:
         """Count the verified and the lost writes of a key. Returns the invocations of the lost ones."""
-        newest_read = max(final_reads, key=key.rank_read)
+        sound_reads = key.drop_garbage(final_reads)
+        is_garbled = not sound_reads
+        newest_read = max(sound_reads or final_reads, key=key.rank_read)
         by = "versions" if key.is_versioned else "real-time"
         self.certificate.append({"key": name, "by": by, "final": newest_read.invoke})
         self.verified += len(key.find_verified(final_reads))
         newest_rank = key.rank_read(newest_read)
-        lost = [write for write in key.writes if key.rank_write(write) > newest_rank]
-        self.lost += [LostWrite(write=write, by=by, final=newest_read) for write in lost]
+        lost = key.writes[-1:] if is_garbled else [write for write in key.writes if key.rank_write(write) > newest_rank]
+        self.lost += [LostWrite(write=write, by=by, final=newest_read, is_garbled=is_garbled) for write in lost]
         return {write.invoke for write in lost}
 
     def _build_verdict(self, timeout: str = "") -> Verdict:
@@ -455,12 +470,13 @@ def _describe_loss(operations: Operations, loss: LostWrite) -> Anomaly:
     node = operations.names[operations.node[final.row]]
     from_node = "" if node is None else f" from {node}"
     change = "deletion of" if write.value is None else f"write of {_format_versioned(write)} to"
-    sentence = (
-        f"p{process}'s {change} {format_key(key)} was acknowledged{at_time}, then lost. "
-        f"All later reads return older values, at best {_format_versioned(final)}{from_node}."
-    )
+    sentence = f"p{process}'s {change} {format_key(key)} was acknowledged{at_time}, then lost. "
+    if loss.is_garbled:
+        sentence += f"The final reads return values that nobody wrote, such as {_format_versioned(final)}{from_node}."
+    else:
+        sentence += f"All later reads return older values, at best {_format_versioned(final)}{from_node}."
     return Anomaly(
-        name="lost-write",
+        name="garbage-read" if loss.is_garbled else "lost-write",
         guarantee="durability",
         sentence=sentence,
         key=key,

@@ -19,6 +19,7 @@ VALID_AGAIN = 5
 """In every fifth bundle, the valid histories are judged again by themselves, so that they get a certificate."""
 FUNCTIONS = ("read",) * 5 + ("write",) * 4 + ("cas",)
 OUTCOMES = ("ok",) * 8 + ("info", "fail")
+NEVER_WRITTEN = 8
 
 
 class RegisterEventMaker:
@@ -66,6 +67,8 @@ class RegisterEventMaker:
         common_value = self._draw_read_value(written)
         for process in range(first, first + 1 + self.below(3)):
             value = common_value if self.random.random() < 0.7 else self._draw_read_value(written)
+            if self.random.random() < 0.05:
+                value = NEVER_WRITTEN
             succeeds = process == first or self.random.random() < 0.8
             self._emit(process, "invoke", "read")
             if succeeds:
@@ -188,6 +191,10 @@ def compare_lost_writes(seeds):
         verified = sum(len(oracle.verified_writes(part, final_from)) for part in parts)
         assert verdict.counts["verified_writes"] == verified
         lost_by_key = [oracle.lost_writes(part, final_from) for part in parts]
+        for key in {anomaly.key for anomaly in verdict.anomalies if anomaly.name == "garbage-read"}:
+            final_values = {op.value for op in parts[key] if op.type == "ok" and op.index > final_from}
+            assert final_values == {NEVER_WRITTEN}, seed
+            lost_by_key[key] = {max(lost_by_key[key])}  # only the last write is reported
         reported = {anomaly.ops[0] for anomaly in verdict.anomalies}
         assert reported == set().union(*lost_by_key), seed
 

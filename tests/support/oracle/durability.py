@@ -71,7 +71,8 @@ def operations(events: list[Op]) -> list[Operation]:
 def lost_writes(events: list[Op], final_from: int, initial: object = None) -> set[int]:
     """Acknowledged writes that no order of the writes puts at or before what a final read shows."""
     ops = operations(events)
-    finals = [op for op in ops if op.f == "read" and op.begin >= final_from]
+    tried = [op.value[1] if op.f == "cas" else op.value for op in events if op.type == "invoke" and op.f != "read"]
+    finals = [op for op in ops if op.f == "read" and op.begin >= final_from and op.value in (initial, *tried)]
     orders = _list_orders(ops, initial)
     surviving = {write.begin for order in orders for final in finals for write in _up_to(order, final.value)}
     return {op.begin for op in ops if op.f != "read" and op.end < NEVER} - surviving

@@ -123,11 +123,22 @@ def test_the_initial_value_came_before_every_write():
     assert find_lost_writes(story) == [write]
 
 
-def test_a_value_that_nobody_wrote_may_be_anything():
+def test_a_write_is_lost_if_the_final_reads_return_only_garbage():
+    story = Story()
+    write = story.write(1, 12)
+    story.read(2, 99)
+    (anomaly,) = judge(story).anomalies
+    assert (anomaly.name, anomaly.ops[0]) == ("garbage-read", write)
+    assert "values that nobody wrote, such as 99" in anomaly.sentence
+
+
+def test_a_final_read_of_garbage_hides_no_loss():
     story = Story()
     story.write(1, 12)
+    write = story.write(1, 17)
     story.read(2, 99)
-    assert find_lost_writes(story) == []
+    story.read(2, 12)
+    assert [(anomaly.name, anomaly.ops[0]) for anomaly in judge(story).anomalies] == [("lost-write", write)]
 
 
 def test_a_value_written_twice_may_come_from_either_write():
