@@ -48,6 +48,8 @@ LINES_MAX: Final = 20_000
 EPOCH_S: Final = 1e8
 """A number of seconds above this counts from 1970, not from the start of the cluster."""
 SECOND_NS: Final = 1_000_000_000
+DISTANCE_NS_MAX: Final = 365 * 86_400 * SECOND_NS
+"""A number or a date that is further from the run is not the time of its line."""
 _SECONDS: Final = re.compile(r"^\s*(\d{1,10}\.\d+)\s+")
 _NUMBER: Final = re.compile(r"\d{1,19}")
 _DATE: Final = re.compile(
@@ -277,7 +279,8 @@ def _find_message(line: str) -> str:
 
 
 def _make_event(time_ns: int, kind: str, log: LogLine, groups: Mapping[str, str | None]) -> LogEvent:
-    numbers = {name: int(text) for name, text in groups.items() if name != "leader" and _NUMBER.fullmatch(text or "")}
+    texts = {name: text for name, text in groups.items() if name != "leader" and text}
+    numbers = {name: int(text) for name, text in texts.items() if _NUMBER.fullmatch(text)}
     log_end = None
     if "end_index" in numbers:
         log_end = (numbers.get("end_generation", 0), numbers["end_index"])
@@ -296,6 +299,11 @@ def _make_event(time_ns: int, kind: str, log: LogLine, groups: Mapping[str, str 
 
 def _parse_time_ns(line: str, origin: Origin) -> int | None:
     """Return when a line was written, counted from the start of the history; None if it does not say."""
+    time_ns = _parse_stamp_ns(line, origin)
+    return None if time_ns is None or abs(time_ns) > DISTANCE_NS_MAX else time_ns
+
+
+def _parse_stamp_ns(line: str, origin: Origin) -> int | None:
     seconds = _SECONDS.match(line)
     if seconds is not None:
         whole, _, fraction = seconds[1].partition(".")

@@ -320,6 +320,13 @@ def test_a_number_of_thousands_of_digits_is_neither_a_time_nor_a_generation(tmp_
     assert (event.log.line, event.generation) == (2, 0)
 
 
+@pytest.mark.parametrize("stamp", ["1798369000123456.7", "9999999999.5", "9999-01-01 00:00:00"])
+def test_a_number_or_a_date_far_from_the_run_is_not_the_time_of_a_line(stamp: str, tmp_path: Path) -> None:
+    (tmp_path / "n1").mkdir()
+    (tmp_path / "n1" / "etcd.log").write_text(f"{stamp} became leader\n")
+    assert read_events(tmp_path, {"elected": "became leader"}, ORIGIN) == []
+
+
 def test_symbolic_links_and_logs_of_nodes_with_a_changed_clock_are_not_read(tmp_path: Path) -> None:
     line = "3.5 leader of generation 4, log ends at (3, 17)\n"
     (tmp_path / "secret").write_text(line)
