@@ -16,7 +16,7 @@ import os
 import re
 import signal
 from collections import deque
-from typing import Any, Final, Literal, cast
+from typing import Annotated, Any, Final, Literal, cast
 
 import msgspec
 
@@ -58,7 +58,7 @@ class ProgramAnswer(msgspec.Struct):
     applied: Version | None = None
     node: str | None = None
     operations: frozenset[str] | None = None
-    value_bytes_max: int | None = None
+    value_bytes_max: Annotated[int, msgspec.Meta(ge=1)] | None = None
 
 
 class NoAnswerError(Exception):

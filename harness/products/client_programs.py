@@ -4,7 +4,8 @@
 
 A program outlives the processes of its worker: after an indeterminate operation it gets `open` with a new one. It is
 replaced if it exits, or if it does not answer within a second after the plan's timeout. While it is late, another
-program serves its worker; there are at most `PROGRAMS_PER_WORKER` times as many programs as workers.
+program serves its worker; there are at most `PROGRAMS_PER_WORKER` times as many programs as workers, and one for each
+node to audit it.
 """
 
 from __future__ import annotations
@@ -107,6 +108,7 @@ class ClientPrograms:
         self.has_named_a_node = False
         self._command = insert_values(str(plan.options[CLIENT.name]))
         self._concurrency = plan.concurrency
+        self._programs_max = PROGRAMS_PER_WORKER * plan.concurrency + plan.nodes
         self.patient_s = plan.op_timeout_s
         self._needed = workload.find_needed(plan)
         self._idle: list[ClientProgram] = []
@@ -237,7 +239,7 @@ class ClientPrograms:
         while True:
             self._idle = [program for program in self._idle if not program.exited.done()]
             self._all = {program for program in self._all if not program.exited.done()}
-            if self._idle or len(self._all) < PROGRAMS_PER_WORKER * self._concurrency:
+            if self._idle or len(self._all) < self._programs_max:
                 return
             await asyncio.sleep(POLL_S)
 

@@ -34,8 +34,6 @@ from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.interfaces.protocols import ChangesMembers, Client, Cluster
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.products.client_programs import PROGRAMS_PER_WORKER
-from splitbrain.harness.products.client_urls import is_program
 from splitbrain.harness.runs.replicas import (
     BATCH_S,
     LEAD,
@@ -425,9 +423,6 @@ def can_audit(plan: Plan, system: System, workload: Workload, *, is_real: bool) 
         return False
     if system.can_read_replicas() or system.can_digest_replicas():
         return True
-    spare_programs = (PROGRAMS_PER_WORKER - 1) * plan.concurrency
-    if is_program(plan.options) and spare_programs < plan.nodes:
-        return False  # an audit needs a program for each node, and would take those of the workers
     # In a simulation, reading every key through clients would take as long as the run itself.
     return is_real and bool(_choose_read(system, workload))
 

@@ -250,7 +250,7 @@ asyncio.run(main())
 @pytest.mark.real_time
 def test_a_program_that_ignores_short_timeouts_is_not_started_without_end(command: str) -> None:
     async def run_test() -> None:
-        plan = Plan(concurrency=1, op_timeout_s=50, options={"client": command})
+        plan = Plan(nodes=1, concurrency=1, op_timeout_s=50, options={"client": command})
         programs = ClientPrograms(plan, make_workload("write"))
         try:
             await programs.prepare(CLUSTER, OPTIONS)
@@ -259,7 +259,7 @@ def test_a_program_that_ignores_short_timeouts_is_not_started_without_end(comman
                 client = ProgramClient(programs, CLUSTER, "n1", {"deadline_s": 0.5})
                 errors.append((await client.invoke(Op(process=process, f="write", value="hang"))).error or "")
                 await client.close()
-            assert len(programs._all) == 3
+            assert len(programs._all) == 4  # three for the worker, and one for the audit of the node
             assert errors[-1].startswith("starting")
             await asyncio.gather(*(program.kill() for program in programs._all))
         finally:
