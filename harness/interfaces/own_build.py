@@ -86,6 +86,11 @@ class OwnBuild:
         noun = "" if server.endswith(".jar") else "executable "
         return f"{self.folder} is no build of {product}: there is no {noun}{server}"
 
+    def find_outside(self, server: str) -> Path | None:
+        """Return where the server really is, if a symbolic link leads out of the folder."""
+        target = Path(server).resolve()
+        return None if target.is_relative_to(self.folder.resolve()) else target
+
     def _find(self, patterns: Sequence[str], subfolders: Sequence[str]) -> str:
         """Return the first file that matches, or else where the first pattern is expected."""
         for pattern in patterns:

@@ -167,6 +167,8 @@ def why_no_image(product: System, chosen: str) -> str:
         return f"{chosen!r} is not the name of an image, which is NAME or NAME:TAG, with NAME in lower case"
     if product.own_build and find_missing(product.executables[:1], search_path=()):
         return product.own_build.describe_lack(product.name, product.executables[0])
+    if product.own_build and (target := product.own_build.find_outside(product.executables[0])):
+        return f"{product.executables[0]} leads to {target}, which would not be copied into the image; name its folder"
     if chosen == OFFICIAL and not product.image:
         return f"{product.name} has no official image; leave out --image, or name an image"
     if chosen == RECIPE and product.recipe() is None:

@@ -51,6 +51,15 @@ def test_a_server_that_may_not_be_executed_is_refused(tmp_path: Path) -> None:
     assert f"no executable {tmp_path}/etcd" in why_no_image(system, "")
 
 
+def test_a_container_gets_no_build_whose_server_is_a_link_out_of_its_folder(tmp_path: Path) -> None:
+    real = make_file(tmp_path / "real" / "etcd")
+    for folder in ("linked", "real/bin"):
+        (tmp_path / folder).mkdir()
+        (tmp_path / folder / "etcd").symlink_to(real)
+    assert f"leads to {real}" in why_no_image(registry.load("systems", f"etcd@{tmp_path}/linked"), "")
+    assert why_no_image(registry.load("systems", f"etcd@{tmp_path}/real"), "") == ""
+
+
 @pytest.mark.parametrize("folder", ["/src/a:b", "/src/etcd[1]", "/src/$HOME"])
 def test_a_folder_that_a_search_path_cannot_hold_is_refused(folder: str) -> None:
     with pytest.raises(PlanError, match="rename or move"):
