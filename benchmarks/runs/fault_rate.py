@@ -88,6 +88,8 @@ def main() -> int:
         parts = sorted(this["time_use"].items(), key=lambda item: item[1], reverse=True)
         time_use = ", ".join(f"{part} {part_s:.0f} s" for part, part_s in parts)
         summaries.append(f"{product}: {factor:.1f} times the faults. Its rounds took: {time_use}.")
+        summaries += [f"  finding: {finding['sentence']}" for finding in this["findings"]]
+        summaries += [f"  no verdict: {problem['reason']}" for problem in this["problems"]]
     print("", *summaries, sep="\n")
     return 0 if is_met else 1
 
