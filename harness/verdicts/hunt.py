@@ -10,7 +10,7 @@ from typing import Final, Literal
 import msgspec
 
 from splitbrain.harness.base.words import format_count, format_number
-from splitbrain.harness.verdicts.verdict import FAILED, name_finding
+from splitbrain.harness.verdicts.verdict import FAILED, are_enough_decided, name_finding
 
 NOT_PROMISED: Final = "not promised"
 NOT_RECOVERED: Final = "not recovered"
@@ -210,6 +210,8 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
             )
         if not self.decided:
             return "No round reached a verdict"
+        if self.outcome == "untested" and are_enough_decided(self.decided, self.rounds):
+            return "No fault took effect"
         if self.outcome == "untested":
             return f"Only {self.decided} of {format_count(self.rounds, 'round')} reached a verdict"
         nothing = f"Nothing found in {format_count(self.decided, 'round')}"

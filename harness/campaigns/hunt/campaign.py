@@ -35,7 +35,15 @@ from splitbrain.harness.campaigns.hunt import single_faults, time_use
 from splitbrain.harness.campaigns.hunt.faults import NO_FAULTS
 from splitbrain.harness.campaigns.hunt.instruments import TRACER
 from splitbrain.harness.campaigns.hunt.record import make_hunt_record
-from splitbrain.harness.campaigns.hunt.rounds import Draw, Round, RoundFacts, is_new_problem, name_outcome, name_problem
+from splitbrain.harness.campaigns.hunt.rounds import (
+    Draw,
+    Round,
+    RoundFacts,
+    is_new_problem,
+    name_limit,
+    name_outcome,
+    name_problem,
+)
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
@@ -190,6 +198,7 @@ class Hunt(Campaign):
         self._repeated = 0
         self._time_use: defaultdict[str, float] = defaultdict(float)
         self._problems: dict[str, HuntProblem] = {}
+        self._common_limits: dict[str, str] | None = None  # by `name_limit`; None until a round is valid
         self._drawn: Counter[str] = Counter()
         self._values: dict[Column, HuntValue] = {}
         self._cells: dict[tuple[str, Column | None], HuntCell] = {}  # by (fault, column); None is the row's total
@@ -352,6 +361,8 @@ class Hunt(Campaign):
         self._fill_grid(case, result, facts)
         if not result.is_decided:
             self._add_problem(case, result, outcome)
+        if outcome == "valid":
+            self._keep_common_limits(facts.limits)
         new_findings = self._add_findings(case, result, facts, seconds)
 
         self.is_over = self._has_failed_too_often() or self._ends_at_finding()
@@ -422,6 +433,19 @@ class Hunt(Campaign):
             run = "" if result.run is None else str(result.run.path)
             self._problems[name] = HuntProblem(round=case.number, outcome=outcome, reason=result.reason, run=run)
 
+    def _keep_common_limits(self, sentences: Sequence[str]) -> None:
+        """A limit that every valid round has is one of the hunt."""
+        limits = {name_limit(sentence): sentence for sentence in sentences}
+        if self._common_limits is not None:
+            limits = {name: sentence for name, sentence in limits.items() if name in self._common_limits}
+        self._common_limits = limits
+
+    def _describe_blind_spots(self) -> tuple[str, ...]:
+        sentences = self.swarm.describe_blind_spots()
+        if not self._common_limits:
+            return tuple(sentences)
+        return (f"Every valid round had limits like these: {' '.join(self._common_limits.values())}", *sentences)
+
     def _add_findings(
         self, case: Round, result: CaseResult[RoundFacts], facts: RoundFacts, seconds: float
     ) -> list[HuntFinding]:
@@ -488,7 +512,7 @@ class Hunt(Campaign):
             rows=self._list_rows(columns),
             values=values,
             faults_noun=faults_noun,
-            blind_spots=tuple(self.swarm.describe_blind_spots()),
+            blind_spots=self._describe_blind_spots(),
             problems=tuple(sorted(self._problems.values(), key=lambda problem: problem.outcome != NOT_RECOVERED)),
             repeated=self._repeated,
             time_use={part: round(part_s, 1) for part, part_s in self._time_use.items()},
@@ -526,6 +550,8 @@ class Hunt(Campaign):
         if any(total.outcomes[outcome] for outcome in FAILED):
             return "harness"
         if self._outcomes[NOT_RECOVERED]:
+            return "untested"
+        if not self._faults and self._drawn.keys() - {NO_FAULTS}:  # a round may be valid if it ends before its faults
             return "untested"
         return "valid" if are_enough_decided(total.decided, total.runs) else "untested"
 

@@ -183,6 +183,10 @@ class CrashDraws:
             if self._is_maintenance(phase) and AFTER_MAINTENANCE in episodes:
                 chosen_episodes.append(AFTER_MAINTENANCE)
             crashes += self._choose_in_phase(phase, CRASHES_PER_PHASE, promised_kinds, nodes)
+        if not (chosen_episodes or self.catalog.has_frequent_sync or self._is_simulated):
+            # A server that never syncs may reach no crash point, and is the one that most needs a crash.
+            _, episode = self._balancer.choose({(SERVING, name): 1.0 for name in episodes}, [])
+            chosen_episodes.append(episode)
         return crashes, list(dict.fromkeys(chosen_episodes))
 
     def _choose_phases(self, phases: Collection[str]) -> list[str]:

@@ -114,6 +114,7 @@ class RoundFacts:
         crashes: The crashes at crash points that took effect, in words.
         states: The states that it reached (`states.py`).
         signs: What else it made the system do (`novelty.py`).
+        limits: What its run did not test and need not test, as sentences.
         has_served: Whether any operation succeeded.
         refuses_size: Whether the system served nobody with a number of nodes that the hunt had chosen.
         operations, faults: How many operations clients sent, and how many faults took effect.
@@ -133,6 +134,7 @@ class RoundFacts:
     crashes: tuple[str, ...] = ()
     states: frozenset[str] = frozenset()
     signs: frozenset[str] = frozenset()
+    limits: tuple[str, ...] = ()
     has_served: bool = False
     refuses_size: bool = False
     operations: int = 0
@@ -218,6 +220,7 @@ class Round(Case[RoundFacts]):
             crashes=describe_effective_crashes(self.plan, events),
             states=find_states(finished),
             signs=find_signs(finished),
+            limits=tuple(gap.detail for gap in finished.result.gaps if gap.is_tolerated),
             has_served=finished.result.counts.ok > 0,
             operations=finished.result.counts.operations,
             faults=len(effective_faults),
@@ -287,6 +290,15 @@ def _as_untested(finished: FinishedRun, reason: str) -> FinishedRun:
 def name_problem(outcome: str, reason: str) -> str:
     """Return a key that is equal for rounds that prove nothing for the same reason, even if its numbers differ."""
     return outcome + re.sub(r"[\d,.]+", "", reason)[:60]
+
+
+def name_limit(sentence: str) -> str:
+    """Return a key that is equal for the same limit of different rounds, even if its nodes and numbers differ.
+
+    >>> name_limit("n1 and n3 did not answer in 2.5 s.") == name_limit("n2 did not answer in 1,200 s.")
+    True
+    """
+    return re.sub(r"\bn\d+|\band\b|[\d,. ]", "", sentence)
 
 
 def is_new_problem(outcome: str, reason: str, known: Collection[str]) -> bool:

@@ -376,6 +376,9 @@ class Swarm:
             phases = list(find_causes(self.faults.names, is_simulated=self.test.environment.is_simulated))
             if unreached := self._states.describe_unreached(phases, has_followers=self.plan.nodes > 1):
                 sentences.append(unreached)
+        damages = {find_fault(kind).damage for kind in self.plan.nemesis}
+        if self._keeps_data and "until restarted" in damages and "kill" not in self.plan.nemesis:
+            sentences.insert(0, "A write that a disk error took may show only after a restart: add kill to --nemesis.")
         if self._spares_majority:
             sentences.append("Not tested: episodes and crashes of all nodes, because the system must keep a majority.")
         if self._crashes.is_tracer_harmful:

@@ -53,7 +53,7 @@ def own_server_fields(server, **fields):
 
 
 def valid_result(case, _store=None, **facts):
-    facts = RoundFacts(operations=100, happened=frozenset(case.draw.faults), **facts)
+    facts = RoundFacts(operations=100, faults=1, happened=frozenset(case.draw.faults), **facts)
     return CaseResult(outcome="valid", is_decided=True, facts=facts)
 
 
@@ -302,6 +302,23 @@ def test_the_headline_counts_the_rounds_without_a_verdict(tmp_path):
     report = run_hunt(Hunt(STORE, HuntOptions(rounds=4)), {2: untested}, tmp_path)
     assert report.outcome == "valid"
     assert report.headline.startswith("Nothing found in 3 rounds; 1 more reached no verdict")
+
+
+def test_a_hunt_in_which_no_fault_took_effect_is_untested_unless_it_has_none(tmp_path):
+    without_faults = {1: CaseResult(outcome="valid", is_decided=True, facts=RoundFacts(operations=100))}
+    report = run_hunt(Hunt(STORE, HuntOptions(rounds=1)), without_faults, tmp_path)
+    assert (report.outcome, report.headline) == ("untested", "No fault took effect")
+    assert run_hunt(Hunt({**STORE, "nemesis": ()}, HuntOptions(rounds=1)), without_faults, tmp_path).outcome == "valid"
+
+
+def test_a_hunt_names_the_limits_that_all_its_valid_rounds_had(tmp_path):
+    limits = {1: ("n1 and n2 did not answer the audit.", "No read was slow."), 2: ("n3 did not answer the audit.",)}
+    results = {
+        number: CaseResult(outcome="valid", is_decided=True, facts=RoundFacts(operations=9, faults=1, limits=sentences))
+        for number, sentences in limits.items()
+    }
+    gaps = run_hunt(Hunt(STORE, HuntOptions(rounds=2)), results, tmp_path).describe_gaps(briefly=True)
+    assert "Every valid round had limits like these: n3 did not answer the audit." in gaps
 
 
 @pytest.mark.parametrize("outcome", ["untested", "violation"])

@@ -197,3 +197,11 @@ def test_a_single_node_crashes_where_its_start_empties_a_file_although_a_cluster
         happened = frozenset(fault.after.describe() for fault in faults)
         assert "just after `log` is truncated during a start" in happened
         draws.learn(Plan(nodes=nodes, faults=tuple(faults)), Draw(), RoundFacts(happened=happened))
+
+
+@pytest.mark.parametrize(("calls", "expected"), [([], ["power-all"]), ([FileOperation("sync", "log", 5000)], [])])
+def test_a_single_node_that_may_reach_no_crash_point_also_gets_an_episode(calls, expected):
+    draws = CrashDraws(["power"], Balancer())
+    draws.catalog.learn(calls, ())
+    _, episodes = draws.choose(1, ["power"], ["power-all"], [], nodes=1)
+    assert episodes == expected
