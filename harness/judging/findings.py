@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final
@@ -17,10 +18,16 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.history import History
 from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.harness.judging.suites import create_checkers
-from splitbrain.harness.judging.voided import set_aside_voided
+from splitbrain.harness.judging.voided import find_end, set_aside_voided
 from splitbrain.harness.judging.without_reads import CONFLICTING_UPDATES, find_hidden_violations
 from splitbrain.harness.promises.explain import RunPromises
-from splitbrain.harness.verdicts.anomalies import count_findings, count_symptoms, rank_by_promise
+from splitbrain.harness.verdicts.anomalies import (
+    count_findings,
+    count_symptoms,
+    list_anomalies,
+    list_symptoms,
+    rank_by_promise,
+)
 from splitbrain.harness.verdicts.guarantees import TRANSACTIONS
 from splitbrain.harness.verdicts.result import Finding, Result
 from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict, answers_by_guarantee
@@ -58,6 +65,8 @@ def with_run_findings(
     result = with_findings(result, promises)
     if result.outcome != "violation":
         return result
+    if promises is not None:
+        result = _reconsider_early_reads(result, history, promises)
     if promises is not None and not _has_bug(result):
         hidden = find_hidden_violations(history, checkers, budget, compares_by_reading=run.compares_by_reading)
         extended = with_findings(replace(result, verdicts=(*result.verdicts, *hidden)), promises)
@@ -80,6 +89,32 @@ def _explain(finding: Finding, promises: RunPromises, faults: frozenset[str]) ->
         option=explanation.option,
         remedy=explanation.remedy,
     )
+
+
+def _reconsider_early_reads(result: Result, history: History, promises: RunPromises) -> Result:
+    """Mark stale reads as a bug if one had ended before the first fault that would allow it.
+
+    Other anomalies can rest on later operations than those that they name, so a fault excuses them at any time.
+    """
+    facts = {fault.kind: fault.facts for fault in result.faults}
+    faults_before: dict[str, frozenset[str]] = {}  # by the name of a finding that is a bug after all
+    for finding in result.findings:
+        if finding.promised is not False or finding.kind.witness != "missed change":
+            continue
+        anomalies = [each.anomaly for each in list_anomalies(result) if each.anomaly.name == finding.kind.name]
+        first_end = min((find_end(anomaly, history) for anomaly in anomalies), default=math.inf)
+        begun = {op.f.removeprefix("start-") for op in history.fault_events if op.index < first_end}
+        faults = promises.match_faults({kind: facts[kind] for kind in facts if kind in begun})
+        if first_end < math.inf and _explain(finding, promises, faults).promised:
+            faults_before[finding.kind.name] = faults
+
+    def reconsider(finding: Finding, name: str) -> Finding:
+        return _explain(finding, promises, faults_before[name]) if name in faults_before else finding
+
+    findings = sorted((reconsider(finding, finding.kind.name) for finding in result.findings), key=rank_by_promise)
+    pairs = zip(list_symptoms(result), result.symptoms, strict=True)
+    symptoms = [reconsider(finding, symptom.anomaly) for (_, symptom), finding in pairs]
+    return replace(result, findings=tuple(findings), symptoms=tuple(symptoms))
 
 
 def _has_bug(result: Result) -> bool:

@@ -9,6 +9,7 @@ A run in which nothing else went wrong is untested: it shows neither a bug, nor 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 
 import numpy as np
@@ -54,9 +55,14 @@ def _may_follow(anomaly: Anomaly, fault: FaultWindow, history: History, run: Run
         return not any(audit.is_overdue and audit.ended_s < fault.start_ns / 1e9 for audit in run.servers.audits)
     if not anomaly.ops:
         return not DETECTOR_REPORT.search(anomaly.sentence.encode(errors="replace"))
+    return find_end(anomaly, history) > fault.start_index
+
+
+def find_end(anomaly: Anomaly, history: History) -> float:
+    """Return the index of the event by which an anomaly's operations had all ended; infinity if there is none."""
     operations = history.operations
     completions = operations.completion[np.isin(operations.invoke, anomaly.ops)]
-    return bool(np.any((completions < 0) | (completions > fault.start_index)))
+    return math.inf if not len(completions) or completions.min() < 0 else int(completions.max())
 
 
 def _set_aside(result: Result, reason: str, is_excused: Callable[[Anomaly], bool]) -> Result:

@@ -80,6 +80,12 @@ def test_a_wrong_answer_is_not_promised_after_a_fault_that_voids_promises_but_is
     assert list_bugs(judge_run(STALE_READ, fault(kind))) == ["stale-read"]
 
 
+def test_a_fault_that_allows_stale_reads_does_not_excuse_those_before_it():
+    breaks = [Break("linearizability", "it is weak", faults="partition")]
+    assert list_bugs(judge_run(fault("partition"), STALE_READ, breaks=breaks)) == []
+    assert list_bugs(judge_run(fault("kill"), STALE_READ, fault("partition"), breaks=breaks)) == ["stale-read"]
+
+
 @pytest.mark.parametrize("kind", ["disk-error", "disk-full", "disk-read-only"])
 def test_what_was_acknowledged_must_hold_under_a_disk_error(kind):
     result = judge_run(fault(kind), STALE_READ)
