@@ -265,7 +265,8 @@ def _is_possible_cause(fault: FaultWindow, server_exit: ServerExit) -> bool:
         return False
     if damage == "permanent" or fault.stop_ns is None:
         return True
-    if damage != "until restarted" and server_exit.noticed_s > fault.stop_ns / 1e9 + GRACE_S:
+    has_lasting_damage = damage == "until restarted" and not fault.is_unmet
+    if not has_lasting_damage and server_exit.noticed_s > fault.stop_ns / 1e9 + GRACE_S:
         return False
     # A server that is started on a repaired disk has not met the fault. One that joins a cluster again is still in it.
     return damage == "while recovering" or server_exit.started_s < fault.lifting_ns / 1e9

@@ -43,6 +43,7 @@ def fault(kind, node="n2"):
         ([fault("disk-full", node="n1")], 0, 15, True),
         ([fault("memory")], 0, 40, True),
         ([fault("disk-failed-write")], 0, 40, False),
+        ([replace(fault("disk-failed-write"), is_unmet=True)], 0, 40, True),
         ([fault("disk-failed-write")], 30, 40, True),
         ([fault("disk-full")], 19.5, 21, True),
     ],
