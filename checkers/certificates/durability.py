@@ -209,7 +209,7 @@ def _check_final_read(key: _DurableKey, entry: Mapping[str, Any] | None) -> str:
         if entry["by"] == "versions" and write.operation.version is None:
             return f"the write {write.invoke} has no version to compare."
         if not key.is_saved_by(read, write, entry["by"]):
-            return f"the final read {read.invoke} is older than the write {write.invoke}."
+            return f"the final read {read.invoke} shows neither the write {write.invoke} nor a later one."
     return ""
 
 

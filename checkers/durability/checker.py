@@ -49,7 +49,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from splitbrain.checkers.certificates.durability import verify_durability
 from splitbrain.checkers.core.json_values import Token, to_token
@@ -70,18 +70,20 @@ KEYS_NAMED_MAX: Final = 5
 _READ: Final = True
 _WRITE: Final = False
 
+Garbage = Literal["none", "some", "all"]
+
 
 class LostWrite(NamedTuple):
     """A lost write, the kind of evidence ("versions" or "real-time"), and the newest final read.
 
     Attributes:
-        is_garbled: Whether all final reads returned values that nobody wrote.
+        garbage: How many of the key's final reads returned values that nobody wrote.
     """
 
     write: KeyAccess
     by: str
     final: KeyAccess
-    is_garbled: bool
+    garbage: Garbage
 
 
 @dataclass(frozen=True)
@@ -247,7 +249,8 @@ class _LossFinder:
         self.verified += len(key.find_verified(final_reads))
         newest_rank = key.rank_read(newest_read)
         lost = key.writes[-1:] if is_garbled else [write for write in key.writes if key.rank_write(write) > newest_rank]
-        self.lost += [LostWrite(write=write, by=by, final=newest_read, is_garbled=is_garbled) for write in lost]
+        garbage: Garbage = "all" if is_garbled else "some" if len(sound_reads) < len(final_reads) else "none"
+        self.lost += [LostWrite(write=write, by=by, final=newest_read, garbage=garbage) for write in lost]
         return {write.invoke for write in lost}
 
     def _build_verdict(self, timeout: str = "") -> Verdict:
@@ -471,12 +474,13 @@ def _describe_loss(operations: Operations, loss: LostWrite) -> Anomaly:
     from_node = "" if node is None else f" from {node}"
     change = "deletion of" if write.value is None else f"write of {_format_versioned(write)} to"
     sentence = f"p{process}'s {change} {format_key(key)} was acknowledged{at_time}, then lost. "
-    if loss.is_garbled:
+    if loss.garbage == "all":
         sentence += f"The final reads return values that nobody wrote, such as {_format_versioned(final)}{from_node}."
     else:
-        sentence += f"All later reads return older values, at best {_format_versioned(final)}{from_node}."
+        values = "older values" if loss.garbage == "none" else "garbage or older values"
+        sentence += f"All later reads return {values}, at best {_format_versioned(final)}{from_node}."
     return Anomaly(
-        name="garbage-read" if loss.is_garbled else "lost-write",
+        name="garbage-read" if loss.garbage == "all" else "lost-write",
         guarantee="durability",
         sentence=sentence,
         key=key,

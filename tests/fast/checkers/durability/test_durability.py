@@ -308,7 +308,7 @@ def test_the_verifier_refuses_a_valid_verdict_that_its_final_read_does_not_suppo
     verdict = Durability().check(history, Budget(10))
     entry = {**verdict.certificate["keys"][0], "final": old}
     forged = msgspec.structs.replace(verdict, certificate={"keys": [entry]})
-    assert "is older than the write" in verify(history, forged)[0]
+    assert "shows neither the write" in verify(history, forged)[0]
     assert verify(history, msgspec.structs.replace(verdict, certificate={"keys": []}))
 
 
