@@ -34,6 +34,7 @@ from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict, answers_by
 
 SYMPTOMS_S: Final = 10.0
 """The time for finding the symptoms of a result that was stored without them."""
+EARLY: Final = "the first of these reads had ended before any fault that allows the later ones"
 
 
 def with_findings(result: Result, promises: RunPromises | None = None) -> Result:
@@ -109,7 +110,10 @@ def _reconsider_early_reads(result: Result, history: History, promises: RunPromi
             faults_before[finding.kind.name] = faults
 
     def reconsider(finding: Finding, name: str) -> Finding:
-        return _explain(finding, promises, faults_before[name]) if name in faults_before else finding
+        if name not in faults_before:
+            return finding
+        explained = _explain(finding, promises, faults_before[name])
+        return replace(explained, reason=EARLY) if explained.promised else explained
 
     findings = sorted((reconsider(finding, finding.kind.name) for finding in result.findings), key=rank_by_promise)
     pairs = zip(list_symptoms(result), result.symptoms, strict=True)
