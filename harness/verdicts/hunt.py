@@ -210,7 +210,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
             )
         if not self.decided:
             return "No round reached a verdict"
-        if self.outcome == "untested" and are_enough_decided(self.decided, self.rounds):
+        if self.outcome == "untested" and not self.faults and are_enough_decided(self.decided, self.rounds):
             return "No fault took effect"
         if self.outcome == "untested":
             return f"Only {self.decided} of {format_count(self.rounds, 'round')} reached a verdict"

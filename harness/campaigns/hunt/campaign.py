@@ -434,7 +434,7 @@ class Hunt(Campaign):
             self._problems[name] = HuntProblem(round=case.number, outcome=outcome, reason=result.reason, run=run)
 
     def _keep_common_limits(self, sentences: Sequence[str]) -> None:
-        """A limit that every valid round has is one of the hunt."""
+        """Keep the limits that every valid round so far has had."""
         limits = {name_limit(sentence): sentence for sentence in sentences}
         if self._common_limits is not None:
             limits = {name: sentence for name, sentence in limits.items() if name in self._common_limits}

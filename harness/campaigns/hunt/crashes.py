@@ -183,9 +183,11 @@ class CrashDraws:
             if self._is_maintenance(phase) and AFTER_MAINTENANCE in episodes:
                 chosen_episodes.append(AFTER_MAINTENANCE)
             crashes += self._choose_in_phase(phase, CRASHES_PER_PHASE, promised_kinds, nodes)
-        if not (chosen_episodes or self.catalog.has_frequent_sync or self._is_simulated):
-            # A server that never syncs may reach no crash point, and is the one that most needs a crash.
-            _, episode = self._balancer.choose({(SERVING, name): 1.0 for name in episodes}, [])
+        # Unless servers are known to sync often, they may reach no crash point. One that never syncs needs a crash.
+        may_not_crash = not (chosen_episodes or self.catalog.has_frequent_sync or self._is_simulated)
+        crashing = [name for name in episodes if not find_episode(name).kinds.isdisjoint(promised_kinds)]
+        if may_not_crash and crashing:
+            _, episode = self._balancer.choose({(SERVING, name): 1.0 for name in crashing}, [])
             chosen_episodes.append(episode)
         return crashes, list(dict.fromkeys(chosen_episodes))
 

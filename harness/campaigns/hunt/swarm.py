@@ -378,7 +378,7 @@ class Swarm:
                 sentences.append(unreached)
         damages = {find_fault(kind).damage for kind in self.plan.nemesis}
         if self._keeps_data and "until restarted" in damages and "kill" not in self.plan.nemesis:
-            sentences.insert(0, "A write that a disk error took may show only after a restart: add kill to --nemesis.")
+            sentences.insert(0, "A write lost to a disk error may go unnoticed until a restart: add kill to --nemesis.")
         if self._spares_majority:
             sentences.append("Not tested: episodes and crashes of all nodes, because the system must keep a majority.")
         if self._crashes.is_tracer_harmful:

@@ -17,7 +17,7 @@ from splitbrain.harness.archive.evidence import NightEvidence, find_gaps
 from splitbrain.harness.archive.jobs import Job
 from splitbrain.harness.archive.manifests import Manifest
 from splitbrain.harness.campaigns.cases import CaseResult
-from splitbrain.harness.campaigns.hunt.rounds import Round
+from splitbrain.harness.campaigns.hunt.rounds import Round, RoundFacts
 from splitbrain.harness.campaigns.night import matrix
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.runs.resolve import resolve, select
@@ -228,7 +228,8 @@ def test_a_hunt_refuses_options_that_it_would_ignore(words, message, capsys):
 
 
 def test_single_faults_have_default_kinds_that_they_can_inject(monkeypatch, capsys):
-    make_cases_here(monkeypatch, lambda _case, _store: CaseResult(outcome="valid", is_decided=True))
+    valid = CaseResult(outcome="valid", is_decided=True, facts=RoundFacts(faults=1))
+    make_cases_here(monkeypatch, lambda _case, _store: valid)
     assert (
         run_command("hunt --nodes 3 --round-time 0.1 --quiet-period 0 --seed 1 --single-faults --rounds 2 --json") == 0
     )

@@ -203,5 +203,5 @@ def test_a_single_node_crashes_where_its_start_empties_a_file_although_a_cluster
 def test_a_single_node_that_may_reach_no_crash_point_also_gets_an_episode(calls, expected):
     draws = CrashDraws(["power"], Balancer())
     draws.catalog.learn(calls, ())
-    _, episodes = draws.choose(1, ["power"], ["power-all"], [], nodes=1)
+    _, episodes = draws.choose(1, ["power"], ["pause", "power-all"], [], nodes=1)
     assert episodes == expected
