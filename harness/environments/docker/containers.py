@@ -43,6 +43,8 @@ ARCHIVE_BYTES_MAX: Final = 1 << 30
 MEBIBYTE: Final = 1 << 20
 CAPABILITIES: Final = ("NET_ADMIN", "SYS_PTRACE")
 """NET_ADMIN is for the packet filter, SYS_PTRACE for injecting clock and fsync faults into the server."""
+HELPER_CPU_SHARES: Final = 16 * 1024
+"""A container usually has 1024. Ours needs little processor time, but faults and traced servers wait for it."""
 SPARE_DATA_FOLDER: Final = "/splitbrain-data"
 LOG_ROTATION: Final = {"max-size": "64m", "max-file": "1"}
 
@@ -140,6 +142,7 @@ def make_node(
             },
             host_config=api.create_host_config(
                 cap_add=list(CAPABILITIES),
+                cpu_shares=HELPER_CPU_SHARES,
                 init=True,
                 network_mode=network,
                 pids_limit=PROCESSES_MAX,
