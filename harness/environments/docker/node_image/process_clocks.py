@@ -351,13 +351,17 @@ def _read(pid: int, name: str) -> str:
 
 
 def list_server_processes() -> list[int]:
-    """The pids of all live processes outside of our control group."""
+    """The pids of all live processes outside of our control group, except our test writes.
+
+    A test write runs in the server's control group. If it were stopped to be patched, its nsenter would stop for good.
+    """
     own = (PROC / "self/cgroup").read_text()
     pids = []
     for folder in PROC.glob("[0-9]*"):
         with suppress(OSError):  # it ended meanwhile
             letter = (folder / "stat").read_text().rpartition(")")[2].split()[0]
-            if letter not in "ZX" and (folder / "cgroup").read_text() != own:
+            is_test_write = bytes(CODE.with_name("disk_tool.py")) in (folder / "cmdline").read_bytes()
+            if letter not in "ZX" and (folder / "cgroup").read_text() != own and not is_test_write:
                 pids.append(int(folder.name))
     return sorted(pids)
 

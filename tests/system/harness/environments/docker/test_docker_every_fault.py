@@ -254,3 +254,18 @@ def test_corruption_hits_a_minority_and_persists(breakable: Up) -> None:
     engine("exec", breakable.container(harmed[0]), "sh", "-c", f"printf 1 >{DATA}/starts")
     breakable.do(breakable.processes.start(harmed[0]))
     breakable.do(wait_for_server(breakable.cluster, harmed[0]))
+
+
+def test_a_disk_can_hang_and_be_mended_under_a_wrong_clock(breakable: Up) -> None:
+    """The test write runs beside the server, whose new processes are stopped for a moment to change their clocks."""
+    disks = breakable.cluster.disks
+    clocks = breakable.cluster.clocks
+    assert isinstance(disks, BreaksDisks)
+    assert clocks is not None
+    breakable.do(clocks.set_offset_ns("n1", 10**9))
+    try:
+        assert "hangs" in breakable.do(disks.break_disk("n1", "hung"))
+    finally:
+        mended = breakable.do(disks.mend_disk("n1"))
+        breakable.do(clocks.set_offset_ns("n1", 0))
+    assert "written" in mended
