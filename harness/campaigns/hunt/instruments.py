@@ -2,6 +2,7 @@
 
 LeakSanitizer, for example, fails under a tracer. But a finding that does not repeat may also be rare, or need its crash
 point. So the tracer is blamed only if no guarantee was broken, and the servers fail again with the tracer alone.
+Nor is it blamed for a failed start if another server has come back under it, since what a crash leaves is chance.
 
 A server that worked under the tracer, and fails to start from what a crash point has left, is not run again. No run
 without the tracer could leave the same files.
@@ -20,8 +21,8 @@ from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.campaigns.cases import WorkerContext
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.servers import STABILITY
+from splitbrain.harness.history.faults import FaultWindow, fault_windows
+from splitbrain.harness.history.servers import RUNNING, STABILITY
 from splitbrain.harness.judging.run_facts import read_servers
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import THERE, PlannedFault
@@ -58,7 +59,8 @@ def check_instruments(finished: FinishedRun, anomalies: Collection[str], context
     if finished.test.environment.is_simulated:
         return InstrumentCheck()
     have_only_servers_failed = _have_only_servers_failed(finished, anomalies)
-    if have_only_servers_failed and _follow_crash_points(finished, anomalies):
+    crashes = _find_crashes_before(finished, anomalies) if have_only_servers_failed else []
+    if crashes and all(crash.crash_point for crash in crashes):
         return InstrumentCheck(NEEDS_CRASH_POINT)
     instruments = []
     shortened = _shorten(finished.plan, finished.result.duration_ns / 1e9)
@@ -90,7 +92,13 @@ def check_instruments(finished: FinishedRun, anomalies: Collection[str], context
         return InstrumentCheck(f"The servers ran with {names}. No run without was completed.")
     if repeats_without:
         return InstrumentCheck(f"The servers ran with {names}. It repeats without.")
-    if TRACER in instruments and have_only_servers_failed and repeats(replace(plain, watch_files=True)):
+    is_chance = bool(crashes) and _has_a_server_come_back(finished)
+    if (
+        TRACER in instruments
+        and have_only_servers_failed
+        and not is_chance
+        and repeats(replace(plain, watch_files=True))
+    ):
         return InstrumentCheck(BREAKS_SERVERS, blames_tracer=True)
     sentence = f"The servers ran with {names}. It did not repeat in one run without"
     if plain.faults != shortened.faults or plain.nemesis != shortened.nemesis:
@@ -132,20 +140,34 @@ def _shifts_clocks(kind: str) -> bool:
     return "clocks" in find_fault(kind).needs
 
 
-def _follow_crash_points(finished: FinishedRun, identities: Collection[str]) -> bool:
-    """Whether these anomalies are all about servers that failed to start after a crash point."""
+def _find_crashes_before(finished: FinishedRun, identities: Collection[str]) -> list[FaultWindow]:
+    """If these anomalies are all about servers that failed to start after a crash, return those crashes; else []."""
     if finished.history is None or not finished.result.counts.ok:  # no server has worked under the tracer
-        return False
+        return []
     faults = fault_windows(finished.history.events)
     servers = read_servers(finished.run)
     exits = () if servers is None else servers.exits or ()
-    failed_nodes = set()
+    crash_by_node: dict[str, FaultWindow] = {}
     for server_exit in exits:
         is_at_start = server_exit.noticed_s - server_exit.started_s < START_S and not find_excuse(server_exit, faults)
         crash = find_crash_before(server_exit, faults, exits)
-        if is_at_start and crash is not None and crash.crash_point:
-            failed_nodes.add(server_exit.node)
-    return all(anomaly.key in failed_nodes for anomaly in finished.anomalies() if anomaly.identity in identities)
+        if is_at_start and crash is not None and (crash.crash_point or server_exit.node not in crash_by_node):
+            crash_by_node[server_exit.node] = crash
+    nodes = [anomaly.key for anomaly in finished.anomalies() if anomaly.identity in identities]
+    if not all(node in crash_by_node for node in nodes):
+        return []
+    return [crash_by_node[node] for node in nodes]
+
+
+def _has_a_server_come_back(finished: FinishedRun) -> bool:
+    """Whether a server that had crashed ran at the end, and had never exited by itself."""
+    servers = read_servers(finished.run)
+    if finished.history is None or servers is None:
+        return False
+    crashes = [fault for fault in fault_windows(finished.history.events) if fault.facts.crashes]
+    crashed = {node for crash in crashes for node in crash.nodes}
+    exited = {server_exit.node for server_exit in servers.exits or ()}
+    return any(servers.states.get(node) == RUNNING for node in crashed - exited)
 
 
 def _have_only_servers_failed(finished: FinishedRun, identities: Collection[str]) -> bool:

@@ -79,7 +79,7 @@ def test_a_failed_start_after_a_crash_point_is_not_repeated(
     failed_start = ServerExit(node=node, code=1, last_lines="", started_s=2, noticed_s=3)
     monkeypatch.setattr(instruments, "resolve", lambda plan, base_image: plan)
     monkeypatch.setattr(instruments, "fault_windows", lambda _events: [crash])
-    monkeypatch.setattr(instruments, "read_servers", lambda _run: Stub(exits=(failed_start,)))
+    monkeypatch.setattr(instruments, "read_servers", lambda _run: Stub(exits=(failed_start,), states={}))
     finished = finish(TRACED, "servers")
     finished.run = None
     finished.history = Stub(events=())
@@ -88,6 +88,24 @@ def test_a_failed_start_after_a_crash_point_is_not_repeated(
     context = Stub(cut_off_by="", execute_aside=lambda plan: repeated.append(plan) or finish(plan, ""))
     assert not check_instruments(finished, {"found"}, context).blames_tracer
     assert len(repeated) == runs
+
+
+@pytest.mark.parametrize(("crashed", "blames_tracer"), [(("n1",), True), (("n1", "n2"), False)])
+def test_the_tracer_is_not_blamed_for_a_failed_start_if_another_server_came_back_under_it(
+    crashed: tuple[str, ...], blames_tracer: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    crash = FaultWindow("kill-1", "kill", nodes=crashed, start_ns=10**9, stop_ns=2 * 10**9)
+    failed_start = ServerExit(node="n1", code=1, last_lines="", started_s=2, noticed_s=3)
+    servers = Stub(exits=(failed_start,), states={"n1": "stopped", "n2": "running"})
+    monkeypatch.setattr(instruments, "resolve", lambda plan, base_image: plan)
+    monkeypatch.setattr(instruments, "fault_windows", lambda _events: [crash])
+    monkeypatch.setattr(instruments, "read_servers", lambda _run: servers)
+    finished = finish(TRACED, "servers")
+    finished.run = None
+    finished.history = Stub(events=())
+    finished.result.counts = Stub(ok=1)
+    context = Stub(cut_off_by="", execute_aside=lambda plan: finish(plan, "servers" if plan.traces_files else ""))
+    assert check_instruments(finished, {"found"}, context).blames_tracer == blames_tracer
 
 
 def test_a_run_without_instruments_is_not_repeated() -> None:
