@@ -32,7 +32,8 @@ ACCESS_RULES = (
 """The lines of pg_hba.conf. Everybody needs the run's password, since a superuser can run programs."""
 SETTINGS = {
     "unix_socket_directories": "",  # TCP only: the default folder is shared by all servers of a machine
-    "max_connections": 200,  # a client has up to two, and they linger after it gives up
+    # A client connects to the primary once for each node that it calls, and connections linger after it gives up.
+    "max_connections": 600,
     "deadlock_timeout": "10ms",  # transactions on a few keys deadlock often; at the default of 1 s hardly any commit
     "wal_log_hints": "on",  # so that pg_rewind can be used on the data
     "wal_keep_size": "256MB",  # a standby that was away still finds the log that it missed
