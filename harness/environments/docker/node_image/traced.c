@@ -29,8 +29,8 @@
 /* The filter reads 32 bits at a time. This is the place of an argument's lower half. */
 #define ARGUMENT(position) (offsetof(struct seccomp_data, args[position]) + (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__ ? 4 : 0))
 
-/* Five instructions: report an open only if its flags can create or empty a file. Most opens do neither, and a server
- * that starts a process for each connection makes so many that it would hardly serve. */
+/* Five instructions: report an open only if its flags can create or empty a file. Most opens do neither, and each
+ * report stops the calling thread twice. */
 #define REPORT_OPEN(call, flags_position) \
     BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, call, 0, 4), \
     BPF_STMT(BPF_LD | BPF_W | BPF_ABS, ARGUMENT(flags_position)), \
