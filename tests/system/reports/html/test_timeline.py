@@ -304,9 +304,10 @@ def test_a_fault_in_the_table_and_on_the_timeline_leads_to_its_window(opened) ->
     page.keyboard.press("0")
     page.get_by_role("button", name="kill n3").first.click()
     assert opened.window() == pytest.approx((start, stop))
-    ends = page.locator("#log-lines [aria-current]")
+    ends = page.locator("#log-lines [aria-current] .text")
     opened.until("document.querySelectorAll('#log-lines [aria-current]').length === 2")
-    assert [text.split()[3] for text in ends.all_inner_texts()] == ["start-kill:", "stop-kill:"]
+    # A repaint may replace the rows while they are read, and the inner text of a removed row has no line breaks.
+    assert [text.split()[0] for text in ends.all_text_contents()] == ["start-kill:", "stop-kill:"]
 
 
 def test_faults_are_switched_off_singly_and_by_kind(opened) -> None:
