@@ -360,8 +360,11 @@ def list_server_processes() -> list[int]:
     for folder in PROC.glob("[0-9]*"):
         with suppress(OSError):  # it ended meanwhile
             letter = (folder / "stat").read_text().rpartition(")")[2].split()[0]
-            is_test_write = bytes(CODE.with_name("disk_tool.py")) in (folder / "cmdline").read_bytes()
-            if letter not in "ZX" and (folder / "cgroup").read_text() != own and not is_test_write:
+            command = (folder / "cmdline").read_bytes()
+            # A process that exits loses its memory, and with it its command, before it becomes a zombie.
+            is_alive = letter not in "ZX" and bool(command)
+            is_test_write = bytes(CODE.with_name("disk_tool.py")) in command
+            if is_alive and (folder / "cgroup").read_text() != own and not is_test_write:
                 pids.append(int(folder.name))
     return sorted(pids)
 
