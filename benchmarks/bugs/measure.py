@@ -151,7 +151,7 @@ def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
         options = ["--server", server, "--client", f"{RAFTSTORE} client --operations read,write"]
         # The library does not sync. Any power failure loses writes, which would hide the bugs that we look for.
         if may_choose:
-            options += ["--nemesis", "partition,kill,pause,clock"]
+            options += ["--nemesis", "partition,kill,pause,clock-skew"]
         return options
     switches = f"--reads {subject.reads}"
     if not subject.is_correct:

@@ -32,7 +32,7 @@ NIGHTS = 30
 ADDED_RUNS = 100
 WORKLOADS = ("register", "session", "queue", "lock")
 REPLICATIONS = ("quorum", "sync", "async")
-FAULTS = ("partition", "kill", "pause", "power", "clock")
+FAULTS = ("partition", "kill", "pause", "power", "clock-skew")
 COMBINATIONS = list(product(WORKLOADS, REPLICATIONS, FAULTS))
 REGRESSION_NIGHT = 23
 """From this night on, one combination fails, and all are unavailable for longer."""

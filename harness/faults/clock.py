@@ -281,10 +281,10 @@ def format_offsets(offsets: Offsets) -> str:
 
 _clock_fault = partial(FaultKind, needs={"clocks"}, slot="clock", effect="shifts clocks")
 
-CLOCK: Final = _clock_fault(
+CLOCK_SKEW: Final = _clock_fault(
     "let wall clocks jump",
     make=Jump,
-    noun="clock jump",
+    noun="clock skew",
     real_event="NTP or an operator sets the clock.",
     differs="Only the server's processes see it. The times of files and the kernel's timers stay right.",
 )

@@ -26,6 +26,8 @@ FAULT_FIELDS: Final = ("nemesis", "target", "partition", "interval_s", "duration
 MOVE_FIELD: Final = "It is a field of the plan: move its line above [options]."
 COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """The names that Compose looks for, in its order. The first is our default."""
+FAULT_ALIASES: Final = {"clock": "clock-skew"}
+"""Earlier names of fault types that plans and the command line still accept."""
 UPGRADE_OPTIONS: Final = ("upgrade_to", "upgrade_server", "upgrade_image")
 """The options that ask for a rolling upgrade."""
 
@@ -255,6 +257,15 @@ def build_plan(fields: Fields) -> Plan:
     except (msgspec.ValidationError, TypeError) as error:
         sentence = _describe_error(str(error))
         raise PlanError(sentence[0].upper() + sentence[1:]) from error
+
+
+def replace_fault_aliases(plan: Plan) -> Plan:
+    """Return the plan with the current name of each fault type."""
+    nemesis = tuple(FAULT_ALIASES.get(kind, kind) for kind in plan.nemesis)
+    faults = plan.faults
+    if faults:
+        faults = tuple(msgspec.structs.replace(each, kind=FAULT_ALIASES.get(each.kind, each.kind)) for each in faults)
+    return msgspec.structs.replace(plan, nemesis=nemesis, faults=faults)
 
 
 def merge_fields(base: Fields, changes: Fields) -> dict[str, Any]:

@@ -21,7 +21,7 @@ from splitbrain.harness.runs.promises import ResolvedTest, find_promised, may_ki
 
 NEEDED: Final = ("partition", "kill")
 """A default run that cannot inject these would test little. It is refused, with advice."""
-KINDS: Final = (*NEEDED, "pause", "clock", "power")
+KINDS: Final = (*NEEDED, "pause", "clock-skew", "power")
 CLIENT_KINDS: Final = ("lost-answer", "lost-request", "client-delay", "client-reset")
 """The default where servers are only known by their addresses."""
 FIRST_EPISODES: Final = (

@@ -50,7 +50,7 @@ from splitbrain.harness.interfaces.upgrades import UPGRADE_TO
 from splitbrain.harness.judging import suites
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS, format_flag
-from splitbrain.harness.plan.plan import MOVE_FIELD, Fields, build_plan
+from splitbrain.harness.plan.plan import MOVE_FIELD, Fields, build_plan, replace_fault_aliases
 from splitbrain.harness.products.choices import draw_choices
 from splitbrain.harness.products.client_programs import CHECK_CLIENT, CLIENT, with_client_programs
 from splitbrain.harness.products.client_urls import UrlClients, find_url_clients, is_url, with_url_clients
@@ -313,7 +313,7 @@ def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, 
     names = {"system": system_name}
     if workload is not None:
         names["workload"] = workload.name
-    return build_plan({**defaults, **names, **fields})
+    return replace_fault_aliases(build_plan({**defaults, **names, **fields}))
 
 
 def _with_addresses_of_url(plan: Plan, clients: UrlClients, environment: EnvironmentKind) -> Plan:

@@ -40,7 +40,7 @@ from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op
 from splitbrain.harness.history.validate import EventCheck
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import Fields
+from splitbrain.harness.plan.plan import FAULT_ALIASES, Fields
 from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.publishing.keep import begin_run, keep
 from splitbrain.harness.runs.driver import Controls
@@ -124,6 +124,7 @@ class DrivenCluster:
             InfrastructureError: The fault could not be injected or lifted, as when no node leads.
         """
         __tracebackhide__ = True
+        kind = FAULT_ALIASES.get(kind, kind)
         index, nodes = self._run.inject(PlannedFault(kind=kind, target=target, **fields))
         try:
             yield nodes

@@ -144,8 +144,8 @@ def find_facts(kind: str, stored: Mapping[str, FaultFacts] = NO_KINDS) -> FaultF
 def name_fault(kind: str, stored: Mapping[str, FaultFacts] = NO_KINDS) -> str:
     """Return the noun for one fault of a kind. Its plural ends in "s".
 
-    >>> [name_fault(kind) for kind in ("kill", "clock", "latency")]
-    ['kill', 'clock jump', 'latency fault']
+    >>> [name_fault(kind) for kind in ("kill", "clock-skew", "latency")]
+    ['kill', 'clock skew', 'latency fault']
     """
     return find_facts(kind, stored).noun or f"{kind} fault"
 

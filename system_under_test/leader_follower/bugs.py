@@ -136,7 +136,7 @@ SETTINGS: dict[str, BugSetting] = {
     "leases": _rapid_faults(workload="register", nemesis=("partition",), options=_LEASE),
     "leases, clocks": _rapid_faults(
         workload="register",
-        nemesis=("partition", "clock"),
+        nemesis=("partition", "clock-skew"),
         target="random",
         combine=True,
         options=(*_LEASE, ("lease_ms", 1000)),  # outlasts an election and a client's wait at the old leader

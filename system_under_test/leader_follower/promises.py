@@ -12,7 +12,7 @@ it may break. If none applies, the guarantee holds, and a single run that breaks
 "May break" means that nothing in the design prevents it, not that it is likely.
 
 The faults are `partition`, `pause`, `kill` (the page cache survives), `power` (only synced data survives, and all nodes
-may fail at once) and `clock` (the wall clock jumps).
+may fail at once) and `clock-skew` (the wall clock jumps).
 
 The guarantees are `linearizability`, `read-your-writes` and `monotonic-reads` (both for a session that moves between
 nodes), and `durability` (no acknowledged write is lost for good).
@@ -39,11 +39,11 @@ DIMENSIONS: Final[dict[str, tuple[Setting, ...]]] = {
 COMBINED_FAULTS: Final = (
     "partition+kill",
     "partition+pause",
-    "partition+clock",
-    "pause+clock",
+    "partition+clock-skew",
+    "pause+clock-skew",
     "pause+power",
     "partition+kill+pause+power",
-    "partition+kill+pause+power+clock",
+    "partition+kill+pause+power+clock-skew",
 )
 GUARANTEES: Final = ("linearizability", "durability", "read-your-writes", "monotonic-reads")
 
@@ -108,7 +108,7 @@ BREAKS: Final = (
     Break(
         guarantees=BROKEN_BY_STALE_READS,
         reason="another leader can be elected when wall clocks jump, while the old one still trusts its lease",
-        faults="clock+partition clock+kill clock+power clock+pause",
+        faults="clock-skew+partition clock-skew+kill clock-skew+power clock-skew+pause",
         read=["lease"],
         lease=["wall"],
         election=ELECTIONS,

@@ -29,9 +29,9 @@ FAULT_VERBS = {  # singular, plural
     "kill": ("is killed", "are killed"),
     "pause": ("is paused", "are paused"),
     "power": ("loses power", "lose power"),
-    "clock": ("has its clock changed", "have their clocks changed"),
+    "clock-skew": ("has its clock changed", "have their clocks changed"),
 }
-END_WORDS = {"partition": "whole again", "kill": "again", "power": "again", "pause": "resume", "clock": "again"}
+END_WORDS = {"partition": "whole again", "kill": "again", "power": "again", "pause": "resume", "clock-skew": "again"}
 
 ELECTED_LINE = r"leader of generation (?P<generation>\d+)"
 ELECTED_LINE_WITH_END = ELECTED_LINE + r", log ends at \((?P<end_generation>\d+), (?P<end_index>\d+)\)"

@@ -204,12 +204,12 @@ def _kill_leader(draw: FaultMaker) -> list[PlannedFault]:
     return [draw.fault("kill", "leader", draw.elections(0.1, 1.0), until="elected")]
 
 
-@_episode("clock-in-cut", "partition clock")
+@_episode("clock-in-cut", "partition clock-skew")
 def _clock_in_cut(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off and set its clock back, so that a lease on the wall clock outlives the election."""
     cut = draw.fault("partition", "leader", draw.elections(1.0, 2.0), until="served")
     assert cut.duration_s is not None
-    jump = draw.fault("clock", THERE, cut.duration_s, until="served")
+    jump = draw.fault("clock-skew", THERE, cut.duration_s, until="served")
     offset_ms = -round(draw.random.uniform(*JUMP_MS))
     return [cut, replace(jump, offset_ms=offset_ms)]
 
@@ -370,10 +370,10 @@ def _splits(draw: FaultMaker) -> list[PlannedFault]:
     return splits
 
 
-@_episode("skew-clocks", "partition clock", weight=0.6)
+@_episode("skew-clocks", "partition clock-skew", weight=0.6)
 def _skew_clocks(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off while the clocks of the others are wrong. Leases end early, and timestamps go backwards."""
-    jump = draw.fault("clock", "followers", draw.elections(1.0, 2.0), until="served")
+    jump = draw.fault("clock-skew", "followers", draw.elections(1.0, 2.0), until="served")
     offset_ms = draw.random.choice((-1, 1)) * round(draw.random.uniform(*JUMP_MS))
     return [replace(jump, offset_ms=offset_ms), draw.replace_leader("partition")]
 

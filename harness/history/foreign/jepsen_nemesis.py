@@ -4,7 +4,7 @@
     start-partition, stop-partition, and any start-X, stop-X    the same
     kill, start                                                 start-kill, stop-kill
     pause, resume                                               start-pause, stop-pause
-    bump-clock or strobe-clock, reset-clock                     start-clock, stop-clock
+    bump-clock or strobe-clock, reset-clock                     start-clock-skew, stop-clock-skew
     start, stop                                                 whichever fault the answer to the start shows
 
 One stop lifts all faults of its kind. No fault is proven, since Jepsen does not probe. Other actions stay as they are.
@@ -32,16 +32,16 @@ _ACTIONS: Final = {
     "resume": "stop-pause",
     "partition": "start-partition",
     "heal": "stop-partition",
-    "bump-clock": "start-clock",
-    "strobe-clock": "start-clock",
-    "reset-clock": "stop-clock",
+    "bump-clock": "start-clock-skew",
+    "strobe-clock": "start-clock-skew",
+    "reset-clock": "stop-clock-skew",
 }
 _KINDS_BY_ANSWER: Final = {"isolated": "partition", "Cut off": "partition", "killed": "kill", "paused": "pause"}
 _FACTS: Final = {
     "partition": FaultFacts(effect="cuts", noun="partition"),
     "kill": FaultFacts(effect="kills", noun="kill"),
     "pause": FaultFacts(effect="pauses", noun="pause"),
-    "clock": FaultFacts(effect="shifts clocks", noun="clock jump"),
+    "clock-skew": FaultFacts(effect="shifts clocks", noun="clock skew"),
 }
 """What the faults of Jepsen's own nemeses do."""
 _OLD_PARTITION: Final = "Cut off "
@@ -147,7 +147,7 @@ def _build_value(f: str, answer: WrittenEvent) -> dict[str, Any]:
         fields["all"] = True
     elif f == "start-partition":
         fields |= _describe_partition(_find_grudge(value))
-    elif isinstance(value, dict) and f in ("start-kill", "start-pause", "start-clock"):
+    elif isinstance(value, dict) and f in ("start-kill", "start-pause", "start-clock-skew"):
         fields["nodes"] = sorted(value)
     return fields
 

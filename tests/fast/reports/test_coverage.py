@@ -102,7 +102,7 @@ def test_a_run_without_faults_says_nothing_of_coverage() -> None:
 
 
 def test_each_fault_that_never_happened_is_named_once() -> None:
-    result = replace(RESULT, plan={"nemesis": ["kill", "pause", "clock", "stop"]})
+    result = replace(RESULT, plan={"nemesis": ["kill", "pause", "clock-skew", "stop"]})
     assert list_untested(result) == [
         "There was no partition, pause, clock fault, power failure or graceful stop.",
         "No fault began during an election.",

@@ -218,7 +218,7 @@ def test_a_late_shard_completes_the_campaign_in_its_store():
     [
         ("--single-faults --target leader", "leave out --target"),
         ("--single-faults --nemesis pause", "not pause."),
-        ("--single-faults --nemesis clock,partition", "not clock."),
+        ("--single-faults --nemesis clock-skew,partition", "not clock-skew."),
         ("--single-faults --nemesis none", "not none."),
     ],
 )

@@ -117,7 +117,7 @@ def test_the_processor_of_the_engine_decides_whether_libfaketime_ran(
     architecture: str, is_preloaded: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(docker_environment, "find_architecture", lambda: architecture)
-    finished = finish(Plan(on="docker", nemesis=("clock",)), "servers")
+    finished = finish(Plan(on="docker", nemesis=("clock-skew",)), "servers")
     finished.test.build_environment = lambda: docker_environment.DockerEnvironment(None)
     check = check_instruments(finished, {"found"}, Stub(cut_off_by="a signal"))
     assert ("libfaketime" in check.sentence) == is_preloaded
@@ -128,5 +128,5 @@ def test_without_the_tracer_a_crash_point_becomes_a_crash_at_its_time() -> None:
 
 
 def test_without_libfaketime_an_episode_with_a_clock_fault_is_left_out_whole() -> None:
-    episode = tuple(PlannedFault(kind=kind, episode="clock-in-cut#1") for kind in ("partition", "clock"))
+    episode = tuple(PlannedFault(kind=kind, episode="clock-in-cut#1") for kind in ("partition", "clock-skew"))
     assert without_faketime(Plan(faults=(*episode, CRASH))).nemesis == ("kill",)

@@ -52,10 +52,10 @@ def test_each_method_lacks_what_it_cannot_do() -> None:
 
 @pytest.mark.usefixtures("arm_engine")
 def test_a_product_in_go_is_refused_clock_faults_and_its_default_run_says_that_it_has_none() -> None:
-    with pytest.raises(PlanError, match="cannot inject clock: libfaketime cannot reach the server, because etcd"):
-        resolve({"system": "etcd", "nemesis": ("clock",)})
+    with pytest.raises(PlanError, match="cannot inject clock-skew: libfaketime cannot reach the server, because etcd"):
+        resolve({"system": "etcd", "nemesis": ("clock-skew",)})
     test = resolve({"system": "etcd"})
-    assert "clock" not in test.plan.nemesis
+    assert "clock-skew" not in test.plan.nemesis
     assert "libfaketime cannot reach" in " ".join(describe_blind_spots(test.build_environment(), test.plan.options))
 
 
@@ -64,11 +64,11 @@ def test_a_default_run_leaves_out_the_clock_faults_that_would_miss_its_servers(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     test = resolve({"seed": 1, "time_limit_s": 6.0, "rate": 20.0})
-    assert "clock" in test.plan.nemesis
+    assert "clock-skew" in test.plan.nemesis
     finished = execute(test, tmp_path)
     assert f"This run leaves out clock faults: {REASON}." in caplog.messages
     assert finished.result.outcome == "valid"
-    assert "clock" not in finished.run.plan().nemesis
+    assert "clock-skew" not in finished.run.plan().nemesis
     assert finished.test.plan == finished.run.plan()
     assert "-clock" not in finished.run.history_path.read_text()
 
@@ -77,4 +77,4 @@ def test_a_default_run_leaves_out_the_clock_faults_that_would_miss_its_servers(
 @pytest.mark.parametrize("episodes", [(), ("clock-in-cut", "cut-leader")])
 def test_clock_faults_that_were_asked_for_are_refused_if_they_would_miss(episodes: tuple, tmp_path: Path) -> None:
     with pytest.raises(PlanError, match=f"cannot inject clock faults: {REASON}"):
-        execute(resolve({"nemesis": ("clock", "partition"), "episodes": episodes}), tmp_path)
+        execute(resolve({"nemesis": ("clock-skew", "partition"), "episodes": episodes}), tmp_path)

@@ -166,13 +166,13 @@ def test_a_freeze_is_lifted_first_and_link_faults_late() -> None:
     assert to_lift == ["stop-power", "stop-latency"]  # the node that has no power is not frozen
     _, to_lift = run_faults(FakeMachines(), "start-latency", "start-freeze", target="n2")
     assert to_lift == ["stop-freeze", "stop-latency"]
-    order = ["clock", "membership", "latency", "partition", "kill", "freeze"]
+    order = ["clock-skew", "membership", "latency", "partition", "kill", "freeze"]
     order.sort(key=lambda kind: lifting_order(find_fault(kind)))
     assert order == [
         "freeze",
         "kill",
         "partition",
-        "clock",
+        "clock-skew",
         "latency",
         "membership",
     ]
@@ -326,10 +326,10 @@ def test_a_link_is_calm_when_nothing_is_lost_and_nothing_is_late() -> None:
         ("disk-full", {"disks", "processes"}, {}, "The docker environment cannot inject disk-full"),
         ("membership", set(), {}, "leader-follower does not change its members, which the fault membership needs"),
         (
-            "clock",
+            "clock-skew",
             {"clocks"},
             {"clocks": "no compiler; get one"},
-            "The docker environment cannot inject clock: no compiler; get one",
+            "The docker environment cannot inject clock-skew: no compiler; get one",
         ),
         ("disk-full", {"disks", "processes", "breakages"}, {"disk full": "no loop"}, "inject disk-full: no loop"),
         ("power", {"disks", "processes"}, {"power off": "no loop"}, "inject power: no loop"),
@@ -400,7 +400,7 @@ def test_a_partition_is_seen_to_be_lifted_although_the_links_lose_packets() -> N
 
 def test_faults_on_the_same_clock_exclude_each_other() -> None:
     completions, _ = run_faults(
-        FakeMachines(), "start-clock-drift", "start-clock", "start-clock-strobe", target="n1,n2"
+        FakeMachines(), "start-clock-drift", "start-clock-skew", "start-clock-strobe", target="n1,n2"
     )
     assert [op.type for op in completions] == ["ok", "fail", "fail"]
     assert completions[1].error == "no-target: another fault holds n1 n2"

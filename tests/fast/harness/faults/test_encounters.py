@@ -86,4 +86,4 @@ def test_reached_is_omitted_if_the_fault_was_brief_or_the_server_is_down() -> No
 
 
 def test_reached_is_omitted_if_the_interface_counts_no_messages() -> None:
-    assert "reached" not in inject_and_lift("clock")
+    assert "reached" not in inject_and_lift("clock-skew")

@@ -161,11 +161,13 @@ def test_a_power_loss_reports_the_lost_bytes():
 
 def test_a_clock_jump_is_read_back_and_reset():
     cluster = FakeCluster()
-    _, (start, again, stop) = run_faults(cluster, "start-clock", "start-clock", "stop-clock", target="n1,n3")
+    _, (start, again, stop) = run_faults(
+        cluster, "start-clock-skew", "start-clock-skew", "stop-clock-skew", target="n1,n3"
+    )
     assert start.value["nodes"] == ["n1", "n3"]
     assert start.value["proven"]
     assert stop.value["proven"]
-    assert start.value["fault"] == stop.value["fault"] == "clock-1"
+    assert start.value["fault"] == stop.value["fault"] == "clock-skew-1"
     jumped = start.value["detail"]
     right = "n1 +0 ms, n3 +0 ms"
     others = "others: n2 +0 ms"
@@ -178,11 +180,11 @@ def test_a_clock_jump_is_read_back_and_reset():
 def test_clocks_jump_both_ways_and_by_all_orders_of_magnitude():
     cluster = FakeCluster()
     jumps_ms = []
-    nemesis, _ = run_faults(cluster, "start-clock", "stop-clock", target="n1")
+    nemesis, _ = run_faults(cluster, "start-clock-skew", "stop-clock-skew", target="n1")
     for _ in range(200):
-        idle_time.run(nemesis.do("start-clock"))
+        idle_time.run(nemesis.do("start-clock-skew"))
         jumps_ms.append(cluster.clocks.offsets["n1"] / 1e6)
-        idle_time.run(nemesis.do("stop-clock"))
+        idle_time.run(nemesis.do("stop-clock-skew"))
     assert all(20 <= abs(jump) <= 5000 for jump in jumps_ms)
     assert 60 < sum(jump > 0 for jump in jumps_ms) < 140
     assert sum(abs(jump) < 100 for jump in jumps_ms) > 30
@@ -191,14 +193,14 @@ def test_clocks_jump_both_ways_and_by_all_orders_of_magnitude():
 
 @pytest.mark.parametrize("clocks", [FakeClocks(works=False), FakeClocks(drift_ns=11_000_000)])
 def test_a_clock_that_is_not_where_it_was_set_proves_nothing(clocks):
-    _, (start,) = run_faults(FakeCluster(clocks=clocks), "start-clock", target="all")
+    _, (start,) = run_faults(FakeCluster(clocks=clocks), "start-clock-skew", target="all")
     assert start.value["proven"] is False
 
 
 def test_heal_resets_all_clocks():
     cluster = FakeCluster()
-    nemesis, _ = run_faults(cluster, "start-clock", target="all")
-    assert [op.f for op in nemesis.lifting_ops()] == ["stop-clock"]
+    nemesis, _ = run_faults(cluster, "start-clock-skew", target="all")
+    assert [op.f for op in nemesis.lifting_ops()] == ["stop-clock-skew"]
     idle_time.run(nemesis.heal())
     assert set(cluster.clocks.offsets.values()) == {0}
     assert nemesis.lifting_ops() == []
@@ -222,7 +224,7 @@ def test_lifting_an_inactive_fault_fails():
     [
         (Plan(nemesis=("partitoin",)), "Did you mean 'partition'"),
         (Plan(nemesis=("power",), on="docker"), "cannot inject power, because it does not control disks"),
-        (Plan(nemesis=("clock",), on="docker"), "cannot inject clock, because it does not control clocks"),
+        (Plan(nemesis=("clock-skew",), on="docker"), "cannot inject clock-skew, because it does not control clocks"),
         (Plan(nemesis=("kill", "partition"), nodes=1), "A single node cannot be cut off"),
         (Plan(nemesis=("kill",), target="n9"), "n9"),
         (Plan(nemesis=("partition",), partition="rign"), "shape"),

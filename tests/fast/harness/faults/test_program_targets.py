@@ -24,7 +24,10 @@ class Registers(TwoPrograms):
         ({"target": "n9:helper"}, "there is no node or group 'n9'"),
         ({"target": "lock-holder:helper"}, "needs a workload that takes locks"),
         ({"target": "all:helper", "nemesis": ["partition"]}, "partition cannot hit one program. These faults .* kill"),
-        ({"faults": [{"kind": "clock", "target": "n1:helper"}]}, "^Fault 1 of the plan: .* clock cannot hit one"),
+        (
+            {"faults": [{"kind": "clock-skew", "target": "n1:helper"}]},
+            "^Fault 1 of the plan: .* clock-skew cannot hit one",
+        ),
         ({"target": "all:helper", "on": "running", "options": {"addresses": "a:1"}}, "can only hit whole nodes"),
     ],
 )

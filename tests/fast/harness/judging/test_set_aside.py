@@ -96,11 +96,11 @@ def test_what_was_acknowledged_must_hold_under_a_disk_error(kind):
 @pytest.mark.parametrize(
     ("named", "alike", "unlike"),
     [
-        ("partition", "loss latency bandwidth clog swizzle reset port membership", "kill clock cpu"),
+        ("partition", "loss latency bandwidth clog swizzle reset port membership", "kill clock-skew cpu"),
         ("kill", "restart crash-loop rolling-restart stop memory disk-full disk-error", "loss pause"),
-        ("pause", "freeze cpu disk-slow disk-hung", "loss restart clock"),
+        ("pause", "freeze cpu disk-slow disk-hung", "loss restart clock-skew"),
         ("power", "disk-error disk-full disk-failed-sync", "kill memory disk-slow crash-loop"),
-        ("clock", "clock-drift clock-strobe clock-freeze", "cpu"),
+        ("clock-skew", "clock-drift clock-strobe clock-freeze", "cpu"),
     ],
 )
 def test_a_fault_excuses_what_the_faults_that_it_can_amount_to_excuse(named, alike, unlike):

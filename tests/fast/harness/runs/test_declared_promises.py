@@ -242,11 +242,11 @@ def test_a_committed_append_must_be_in_a_final_read_if_durability_is_promised(
 @pytest.mark.parametrize("promise", ["linearizability", "monotonic-reads", "snapshot-isolation", "eventual"])
 def test_only_durability_promises_anything_under_a_power_failure(promise: str) -> None:
     test = parse(f"{OWN} --promises {promise}")
-    assert find_promised(test, ["kill", "clock"])
+    assert find_promised(test, ["kill", "clock-skew"])
     assert not find_promised(test, ["kill", "power"])
     assert find_promised(parse(f"{OWN} --promises {promise},durability"), ["power"])
 
 
 def test_a_declared_promise_holds_under_a_fault_that_no_table_mentions() -> None:
     test = parse(f"{OWN} --promises linearizability")
-    assert promises_of(test.plan, test.system).explain_guarantee({"clock"}, "linearizability").promised
+    assert promises_of(test.plan, test.system).explain_guarantee({"clock-skew"}, "linearizability").promised

@@ -14,7 +14,7 @@ def list_aims(fields):
 
 
 def test_the_default_cuts_off_and_kills_the_leader_and_sets_its_clock():
-    assert {("partition", "leader"), ("kill", "leader"), ("clock", "there"), ("kill", "all")} <= list_aims({})
+    assert {("partition", "leader"), ("kill", "leader"), ("clock-skew", "there"), ("kill", "all")} <= list_aims({})
 
 
 def test_only_a_system_that_promises_durability_loses_all_nodes():

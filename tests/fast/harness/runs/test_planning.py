@@ -24,7 +24,7 @@ def parse_test(*argv):
 
 @pytest.mark.parametrize("argv", [[], ["--seed", "3"], ["--on", "docker"], ["--time-limit", "300"], ["--json"]])
 def test_only_the_nemesis_changes_the_default_faults(argv):
-    assert parse_plan(*argv).nemesis[:4] == ("partition", "kill", "pause", "clock")
+    assert parse_plan(*argv).nemesis[:4] == ("partition", "kill", "pause", "clock-skew")
     assert parse_plan(*argv, "--target", "one").nemesis == ("partition", "kill")
     assert parse_plan(*argv, "--nemesis", "none").nemesis == ()
     assert parse_plan(*argv, "--nemesis", "pause").nemesis == ("pause",)
@@ -33,9 +33,9 @@ def test_only_the_nemesis_changes_the_default_faults(argv):
 @pytest.mark.parametrize(
     ("toml", "nemesis"),
     [
-        ("nodes = 3", ("partition", "kill", "pause", "clock", "power")),
+        ("nodes = 3", ("partition", "kill", "pause", "clock-skew", "power")),
         ("nemesis = []", ()),
-        ("nemesis = ['clock']", ("clock",)),
+        ("nemesis = ['clock-skew']", ("clock-skew",)),
         ("faults = []", ()),
         ("[[faults]]\nkind = 'power'\nat_s = 1.0", ("power",)),
     ],
@@ -48,7 +48,7 @@ def test_a_plan_file_changes_the_default_faults_only_where_it_names_faults(tmp_p
 
 def test_a_plan_file_can_be_anywhere_among_the_arguments(tmp_path):
     file = tmp_path / "plan.toml"
-    file.write_text("nemesis = ['clock']\nrate = 7.0")
+    file.write_text("nemesis = ['clock-skew']\nrate = 7.0")
     words = ["--nodes", "3", "--seed", "1"]
     assert (
         parse_plan(*words, str(file)) == parse_plan(str(file), *words) == parse_plan(*words[:2], str(file), *words[2:])

@@ -16,14 +16,16 @@ def history(*measurements: tuple[int, int, Any]) -> History:
     """A history of clock faults, each given as (start in s, end in s, measured offsets)."""
     events = []
     for start_s, end_s, offsets in measurements:
-        events.append(Op(index=len(events), time=start_s * SECOND, process=NEMESIS, type="invoke", f="start-clock"))
+        events.append(
+            Op(index=len(events), time=start_s * SECOND, process=NEMESIS, type="invoke", f="start-clock-skew")
+        )
         events.append(
             Op(
                 index=len(events),
                 time=end_s * SECOND,
                 process=NEMESIS,
                 type="ok",
-                f="start-clock",
+                f="start-clock-skew",
                 value={"clocks_ms": offsets},
             )
         )
@@ -59,7 +61,9 @@ def test_malformed_measurements_are_left_out() -> None:
     malformed: tuple[Any, ...] = (None, {}, {"n1": 7}, {"n1": ["a", "b"]}, {"n1": [1]}, [1, 2])
     assert plot_clocks(history(*((1, 2, offsets) for offsets in malformed)), SECOND) == ()
     without_value = History(
-        Header(splitbrain=1, model="register"), [Op(index=0, time=None, process=NEMESIS, type="ok", f="stop-clock")], ""
+        Header(splitbrain=1, model="register"),
+        [Op(index=0, time=None, process=NEMESIS, type="ok", f="stop-clock-skew")],
+        "",
     )
     assert plot_clocks(without_value, SECOND) == ()
     assert plot_clocks(history((1, 2, {"n1": [0, 5]})), 0) == ()

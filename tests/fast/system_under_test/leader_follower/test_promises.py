@@ -18,7 +18,7 @@ SAFE = {
 """The default configuration."""
 
 FAULTS = PROMISES.faults
-ALL_FAULTS = "partition kill power pause clock"
+ALL_FAULTS = "partition kill power pause clock-skew"
 SESSION = {"read-your-writes", "monotonic-reads"}
 ALL_GUARANTEES = set(GUARANTEES)
 
@@ -43,7 +43,7 @@ def possible_configurations():
         (ALL_FAULTS, {"replication": "sync"}, ALL_GUARANTEES),
         (ALL_FAULTS, {"election": "paxos"}, ALL_GUARANTEES),
         ("", {"replication": "async"}, ALL_GUARANTEES),
-        ("clock", {"replication": "async"}, ALL_GUARANTEES),
+        ("clock-skew", {"replication": "async"}, ALL_GUARANTEES),
         ("partition", {"replication": "async"}, set()),
         ("kill", {"replication": "async"}, set()),
         (ALL_FAULTS, {"replication": "async", "election": "none"}, ALL_GUARANTEES),
@@ -60,9 +60,9 @@ def possible_configurations():
         ("partition", {"read": "leader-local"}, {"durability"}),
         ("", {"read": "leader-local"}, ALL_GUARANTEES),
         (ALL_FAULTS, {"read": "lease", "lease": "monotonic"}, ALL_GUARANTEES),
-        ("partition clock", {"read": "lease", "lease": "wall"}, {"durability"}),
+        ("partition clock-skew", {"read": "lease", "lease": "wall"}, {"durability"}),
         ("partition", {"read": "lease", "lease": "wall"}, ALL_GUARANTEES),
-        ("clock", {"read": "lease", "lease": "wall"}, ALL_GUARANTEES),
+        ("clock-skew", {"read": "lease", "lease": "wall"}, ALL_GUARANTEES),
     ],
 )
 def test_the_promises_of_the_pattern(faults, switches, expected) -> None:

@@ -11,7 +11,7 @@ from splitbrain.system_under_test.leader_follower.connection import ask_once
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.torture import many
 
-ALL_FAULTS = ("--nemesis", "partition,kill,pause,power,clock", "--combine")
+ALL_FAULTS = ("--nemesis", "partition,kill,pause,power,clock-skew", "--combine")
 LEASE = ("--lease", "monotonic", "--read", "lease")
 SAFE = {
     "paxos": ("--election", "paxos"),
@@ -22,7 +22,7 @@ SAFE = {
     "paxos and sync": ("--election", "paxos", "--replication", "sync", *LEASE),
     "paxos and tokens": ("--election", "paxos", "--read", "session", "--workload", "session"),
 }
-WALL = ("--lease", "wall", "--read", "lease", "--lease-ms", "3000", "--nemesis", "partition,clock", "--combine")
+WALL = ("--lease", "wall", "--read", "lease", "--lease-ms", "3000", "--nemesis", "partition,clock-skew", "--combine")
 LOCAL = ("--read", "leader-local", "--nemesis", "partition", "--target", "leader")
 BOUNDED = ("--read", "bounded", "--workload", "session", "--nemesis", "partition,pause")
 
@@ -62,7 +62,7 @@ def test_promised_guarantees_hold_under_all_faults(name, seed, run_json):
     rare = ("--interval", "2", "--duration", "0.5")  # with more faults, three nodes would hardly ever serve
     code, result = run_json(*SAFE[name], *ALL_FAULTS, seed=seed, seconds=12, timing=rare)
     assert (code, result["outcome"]) == (0, "valid"), describe(result)
-    assert {fault["kind"] for fault in result["faults"]} & {"clock", "partition", "pause", "kill", "power"}
+    assert {fault["kind"] for fault in result["faults"]} & {"clock-skew", "partition", "pause", "kill", "power"}
 
 
 def test_a_lease_on_the_wall_clock_is_broken_by_jumps(run_json):

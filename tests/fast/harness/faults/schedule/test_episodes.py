@@ -109,7 +109,7 @@ def test_every_episode_is_drawn_before_one_is_repeated():
 
 def test_a_store_without_a_disk_loses_only_a_leader_that_can_be_replaced():
     names = list_feasible([*ALL_KINDS, "restart", "crash-loop", "corrupt"], nodes=3, keeps_data=False)
-    harmless = ("partition", "pause", "clock", "latency", "membership")
+    harmless = ("partition", "pause", "clock-skew", "latency", "membership")
     kills = [fault for fault in draw(names) if fault.kind not in harmless]
     assert {(fault.kind, fault.target, fault.cue, fault.until) for fault in kills} == {
         ("kill", "leader", "replaced", "served")

@@ -47,7 +47,7 @@ def test_clients_go_on_until_a_late_kind_of_fault_was_lifted():
     assert len(during) > 3, "clients went on"
 
 
-@pytest.mark.parametrize("kinds", [("kill", "pause"), ("kill", "pause", "clock")])
+@pytest.mark.parametrize("kinds", [("kill", "pause"), ("kill", "pause", "clock-skew")])
 def test_overtime_is_as_long_as_the_main_phase_at_most(kinds):
     assert 19 < last_invocation_s(invocations(60.0, kinds)) < 20
 

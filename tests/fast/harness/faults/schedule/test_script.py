@@ -73,7 +73,7 @@ def test_a_trigger_that_never_comes_ends_with_the_phase():
 
 def test_one_list_may_hold_faults_that_wait_for_a_time_a_trigger_and_the_fault_before():
     faults = [
-        PlannedFault(kind="clock", at_s=10.7, duration_s=0.1),
+        PlannedFault(kind="clock-skew", at_s=10.7, duration_s=0.1),
         PlannedFault(kind="restart", after=Trigger("elected", delay_s=1.0), duration_s=0.5),
         # No write is acknowledged, so the episode begins after a third of the run.
         PlannedFault(kind="partition", episode="cut, then kill", at_s=0.5, duration_s=1.0),
@@ -85,8 +85,8 @@ def test_one_list_may_hold_faults_that_wait_for_a_time_a_trigger_and_the_fault_b
         (2.0, "start-restart"),
         (2.5, "stop-restart"),
         (10.5, "start-partition"),
-        (10.7, "start-clock"),
-        (10.8, "stop-clock"),
+        (10.7, "start-clock-skew"),
+        (10.8, "stop-clock-skew"),
         (11.5, "stop-partition"),
         (11.75, "start-kill"),
         (12.0, "stop-kill"),
@@ -157,10 +157,10 @@ def test_an_overdue_start_waits_for_a_stop_that_is_due():
     faults = [
         PlannedFault(kind="pause", at_s=0.0, duration_s=1.0),
         PlannedFault(kind="kill", at_s=0.1),
-        PlannedFault(kind="clock", at_s=0.2),
+        PlannedFault(kind="clock-skew", at_s=0.2),
     ]
     order = [f for _, f in play(build_script(faults, overlap=True), {"start-kill": 2.0})]
-    assert order == ["start-pause", "start-kill", "stop-pause", "start-clock"]
+    assert order == ["start-pause", "start-kill", "stop-pause", "start-clock-skew"]
 
 
 KILLS = [PlannedFault(kind="kill", at_s=at_s, duration_s=1.0) for at_s in (1.0, 3.0, 5.0)]

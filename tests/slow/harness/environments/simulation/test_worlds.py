@@ -18,7 +18,7 @@ HARD = (  # in alphabetical order, as a repeated command has it
     "survivors=subset,torn=sector"
 )
 FAST = ("--nodes", "3", "--time-limit", "4", "--interval", "1", "--duration", "1", "--quiet-period", "3")
-FAULTS = ("--nemesis", "partition,kill,power,pause,clock", "--combine")
+FAULTS = ("--nemesis", "partition,kill,power,pause,clock-skew", "--combine")
 
 
 @pytest.fixture

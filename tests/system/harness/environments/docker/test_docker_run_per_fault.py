@@ -35,7 +35,7 @@ SHORT: Final = (
 )
 TARGETS: Final = dict.fromkeys(("corrupt", *CLIENT_KINDS), "all")
 """`corrupt` itself limits the damage to a minority, and clients hardly talk to a follower."""
-IN_GATE: Final = ("clock", "corrupt", "disk-full", "kill", "latency", "membership", "partition", "pause", "power")
+IN_GATE: Final = ("clock-skew", "corrupt", "disk-full", "kill", "latency", "membership", "partition", "pause", "power")
 """test_docker_every_fault.py proves the others in the gate too, on one cluster."""
 AT_ONCE: Final = 3
 RUN_S: Final = 150
