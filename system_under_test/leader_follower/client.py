@@ -24,6 +24,10 @@ accepts the retry or the time is up. A refused retry says nothing about the firs
 The session's token is the largest (generation, index) that any answer showed: what it wrote, what it read, and how far
 the node that answered had applied the log. With `--read session` every read carries it.
 
+`--read auto` is `--read leader`, unless the workload moves a session to a follower. The client then uses the leader's
+response as a read index, and the follower responds once it has applied the log that far. Such a follower read is
+linearizable (Raft thesis, 6.4).
+
 A request goes to the node that the operation names. Otherwise it goes to the last known leader if it needs one, or else
 to the client's home node. With `--forward true`, writes go to the home node too. If that node is unreachable, silent or
 knows no leader, the client asks the next node from then on.
@@ -66,7 +70,9 @@ class StoreClient:
         self._home = home
         self._first_node = home
         """The node to ask while the leader is unknown."""
-        self._read_mode = str(options.get("read", "leader"))
+        read = str(options.get("read", "auto"))
+        self._read_mode = "leader" if read == "auto" else read
+        self._uses_read_index = read == "auto" and bool(options.get("hops"))
         self._forward = bool(options.get("forward", False))
         self._exactly_once = bool(options.get("exactly_once", False))
         self._wait_s = int(options.get("wait_ms", 1000)) / 1000
@@ -90,7 +96,7 @@ class StoreClient:
         now_s = asyncio.get_running_loop().time()
         if op.f == "read":
             # Give up before the harness' deadline, which would make the read indeterminate and end the session.
-            return await self._ask_with_redirects(op, request, deadline=now_s + self._wait_s + READ_SLACK_S)
+            return await self._read(op, request, deadline=now_s + self._wait_s + READ_SLACK_S)
         if self._exactly_once:
             return await self._ask_exactly_once(op, request, now_s)
         return await self._ask_with_redirects(op, request, deadline=None)
@@ -102,6 +108,15 @@ class StoreClient:
         self._connections.clear()
 
     # ── sending requests ─────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _read(self, op: Op, request: dict[str, Any], deadline: float) -> Op:
+        read = await self._ask_with_redirects(op, request, deadline)
+        if not self._uses_read_index or read.type != "ok" or op.node is None or op.node == read.node:
+            return read
+        follower_request = {**request, "mode": "session", "token": read.applied}
+        follower_read = self._complete(op, await self._ask(op.node, op, follower_request, deadline))
+        self._leader = read.node  # `_complete` takes the node that responds for the leader
+        return follower_read
 
     async def _check_contains(self, op: Op) -> Op:
         """Read the whole set, so that the read mode applies, and look for the element in it."""

@@ -38,7 +38,7 @@ CHOICES: dict[str, tuple[str, ...]] = {
     "replication": ("sync", "async", "quorum"),
     "election": ("raft", "paxos", "none"),
     "lease": ("off", "monotonic", "wall"),
-    "read": ("leader", "lease", "leader-local", "follower", "session", "bounded"),
+    "read": ("auto", "leader", "lease", "leader-local", "follower", "session", "bounded"),
     "fsync": ("always", "interval", "never"),
 }
 MILLISECOND_NS = 1_000_000
@@ -56,7 +56,7 @@ class Configuration:
     replication: str = "quorum"
     election: str = "raft"
     lease: str = "off"
-    read: str = "leader"
+    read: str = "auto"
     fsync: str = "always"
     fencing: bool = True
     heartbeat_ms: int = 50

@@ -32,7 +32,8 @@ from . import answers, lease, rounds
 from .messages import Request
 from .state import State, WaitingRead
 
-MODES = CHOICES["read"]
+MODES = tuple(mode for mode in CHOICES["read"] if mode != "auto")
+"""The modes of a request. The client implements `--read auto` with two of them."""
 LEADER_MODES = ("leader", "lease", "leader-local")
 """The modes that only a leader serves."""
 WAITING_READS_MAX = 4096
