@@ -338,7 +338,7 @@ class _QueueCalls:
         calls = [*enqueues, *shown]
         anomaly = self._build_anomaly("duplicate-element", "queue-twice", calls, sentence, dequeues=invocations)
         anomaly = add_retry_caveat(anomaly)
-        advice = f"If the queue may deliver again, add --promises {AT_LEAST_ONCE}."
+        advice = f"If the queue may deliver again, add --check {AT_LEAST_ONCE}."
         return msgspec.structs.replace(anomaly, sentence=f"{anomaly.sentence} {advice}")
 
     def _describe_loss(self, elements: Sequence[_MissingElement], taker_count: int) -> Anomaly:

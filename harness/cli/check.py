@@ -83,6 +83,7 @@ def build_parser() -> Parser:
 
     add = parser.add_argument_group("how to judge").add_argument
     add(
+        "--check",
         "--promises",
         type=arguments.names,
         default=(),
@@ -140,7 +141,7 @@ def main(argv: Sequence[str]) -> int:
     args.path = _find_path(args.path)
     if args.convert_to is not None:
         return _convert(parser, args)
-    _apply_promises(parser, args)
+    _apply_check(parser, args)
     if args.html is not None:
         validate_page(args.html, args.path)
     try:
@@ -163,17 +164,17 @@ def main(argv: Sequence[str]) -> int:
     return checked.result.exit_code
 
 
-def _apply_promises(parser: Parser, args: argparse.Namespace) -> None:
-    """Express --promises by --level and --checkers: a guarantee is a level, or has a checker of its name."""
-    if args.promises and (args.level or args.checkers):
-        parser.error("--promises chooses the level and the checkers: leave out --level and --checkers")
-    levels = [name for name in args.promises if is_isolation_level(name)]
-    if levels and len(args.promises) > 1:
-        parser.error("--promises takes an isolation level only by itself")
+def _apply_check(parser: Parser, args: argparse.Namespace) -> None:
+    """Express --check by --level and --checkers: a guarantee is a level, or has a checker of its name."""
+    if args.check and (args.level or args.checkers):
+        parser.error("--check chooses the level and the checkers: leave out --level and --checkers")
+    levels = [name for name in args.check if is_isolation_level(name)]
+    if levels and len(args.check) > 1:
+        parser.error("--check takes an isolation level only by itself")
     if levels:
         args.level = levels[0]
-    elif args.promises:
-        args.checkers = args.promises
+    elif args.check:
+        args.checkers = args.check
 
 
 @contextmanager

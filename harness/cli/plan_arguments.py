@@ -54,7 +54,7 @@ def parse_fields(
     # Step 1: the options that decide which other options exist.
     command = "splitbrain run" if caller is None else caller.prog
     early = _parse_early_options(command, subject.options)
-    names = _find_typed(early, ("workload", "on", "level", "promises"))
+    names = _find_typed(early, ("workload", "on", "check", "level", "promises"))
     commands = _find_typed(early, ("client", "server"))
     selection = select(merge_fields(fields, {**names, "options": commands}))
 
@@ -103,6 +103,7 @@ def _parse_early_options(command: str, words: Sequence[str]) -> argparse.Namespa
     parser.add_argument("--workload", "-w")
     for flag in ("--on", "--client", "--server", "--level"):
         parser.add_argument(flag)
+    parser.add_argument("--check", type=arguments.names)
     parser.add_argument("--promises", type=arguments.names)
     parser.add_argument("--service", action="append")
     early, _ = parser.parse_known_args(words)

@@ -33,13 +33,14 @@ if TYPE_CHECKING:
 
 USAGE: Final = "splitbrain run [SYSTEM | FILE.py | PLAN.toml] [OPTIONS]"
 EXAMPLES: Final = """examples:
-  splitbrain run                         the built-in store, in the simulation
+  splitbrain run --on docker --nemesis partition,clock-skew \\
+      --check linearizability,read-your-writes,monotonic-reads
   splitbrain run etcd@3.5 --faults kill  a product from `splitbrain list`
   splitbrain run ./my_store.py           your system; see `splitbrain init NAME`
   splitbrain run plan.toml --runs 20     options from a file, with 20 seeds
   splitbrain run --server './db {host}:{port}' --client ./client.py"""
 COMMON: Final = {
-    "what to test": ("--server", "--client", "--on", "--nodes", "--workload"),
+    "what to test": ("--server", "--client", "--on", "--nodes", "--workload", "--check"),
     "load": ("--time-limit", "--concurrency", "--rate", "--seed"),
     "faults": ("--nemesis", "--target", "--interval", "--duration"),
     "runs and results": ("--runs", "--matrix", "--dry", "--json"),
@@ -143,6 +144,9 @@ def _add_faults(parser: Parser, defaults: Plan, *, has_episodes: bool) -> None:
 
 def _add_guarantees(parser: Parser, defaults: Plan) -> None:
     group = parser.add_argument_group("what the system must guarantee")
+    group.add_argument(
+        "--check", type=arguments.names, metavar="NAMES", help="guarantees to check (default: the workload's)"
+    )
     group.add_argument(
         "--promises",
         type=arguments.names,

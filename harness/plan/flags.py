@@ -22,6 +22,7 @@ FLAGS: Final = {
     "combine": "--combine",
     "quiet_s": "--quiet-period",
     "check_budget_s": "--check-budget",
+    "check": "--check",
     "checkers": "--checkers",
     "level": "--level",
     "promises": "--promises",

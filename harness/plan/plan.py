@@ -113,6 +113,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             cluster.
         options: The options of the system, the workload and the environment, by name.
         check_budget_s: The deadline for all checkers together.
+        check: The guarantees or the isolation level to check. Empty for those of the workload. A system guarantees
+            what is checked, unless it has a table of guarantees or the plan has `promises`.
         checkers: The names of the checkers that judge the run. Empty for the workload's checkers.
         level: The isolation level by which transactions are judged. Empty for the one that the system promises.
         promises: The guarantees that the system promises; only these are judged. Empty for what the system declares.
@@ -145,6 +147,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     quiet_s: float = 3.0
     options: dict[str, Setting] = msgspec.field(default_factory=dict)
     check_budget_s: float = 120.0
+    check: tuple[str, ...] = ()
     checkers: tuple[str, ...] = ()
     level: str = ""
     promises: tuple[str, ...] = ()
@@ -163,6 +166,11 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             kinds = sorted({fault.kind for fault in self.faults})
             msgspec.structs.force_setattr(self, "nemesis", tuple(kinds))
             msgspec.structs.force_setattr(self, "episodes", ())
+
+    @property
+    def guarantees(self) -> tuple[str, ...]:
+        """The guarantees that the user asked to check; () if the workload decides."""
+        return self.check or self.promises
 
     @property
     def traces_files(self) -> bool:
@@ -277,6 +285,9 @@ def merge_fields(base: Fields, changes: Fields) -> dict[str, Any]:
     merged = {**base, **changes}
     if "episodes" not in changes and any(name in changes for name in FAULT_FIELDS):
         merged.pop("episodes", None)
+    if changes.get("check"):  # it overrides its older spellings, as any option overrides a plan file
+        for name in {"checkers", "level"}.difference(changes):
+            merged.pop(name, None)
     for name in ("options", "thresholds"):
         if isinstance(base.get(name), Mapping) and isinstance(changes.get(name), Mapping):
             merged[name] = {**base[name], **changes[name]}

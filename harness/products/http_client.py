@@ -414,10 +414,10 @@ def _find_change(api: Api, plan: Plan, workload: NamesOperations) -> str:
         raise PlanError(f"The {plan.workload} workload cannot be declared as HTTP requests; it needs a client program.")
     if change not in api.changes:
         raise PlanError(f"The {plan.workload} workload needs --http-{change}.")
-    if change == "append" and plan.promises and not find_covering(["append-only"], plan.promises):
+    if change == "append" and plan.guarantees and not find_covering(["append-only"], plan.guarantees):
         raise PlanError(
             "A list is judged only where linearizability is promised. If reads may lag, judge it as a set, which also"
-            " finds lost writes: declare the same request as --http-add, with --promises eventual."
+            " finds lost writes: declare the same request as --http-add, with --check eventual."
         )
     if "read" in needed and change not in api.reads:
         raise PlanError(f"The {plan.workload} workload needs --http-read.")

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 BUG_OPTION: Final = "bug"
 """The option that plants a bug. It stands for a regression of the code, so it is not part of the configuration."""
-DISTINGUISHING_FIELDS: Final = ("nodes", "target", "partition", "combine", "checkers", "level", "promises")
+DISTINGUISHING_FIELDS: Final = ("nodes", "target", "partition", "combine", "check", "checkers", "level", "promises")
 """Fields of a plan that change what can be found. If such plans shared a finding, one would hide the other's."""
 COMPOSE_PROJECT: Final = ("compose_file", "service")
 """The options of the compose environment that say which system runs there."""

@@ -1,4 +1,4 @@
-"""Finds out what a plan promises: either the system's table of promises, or what the user declares with `--promises`.
+"""Finds out what a plan promises: either the system's table of promises, or what the user declares.
 
 The promises decide which checkers judge a run, which faults it gets by default, and whether an anomaly is a bug.
 
@@ -9,7 +9,7 @@ The promises decide which checkers judge a run, which faults it gets by default,
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, suggest_name
@@ -24,7 +24,6 @@ from splitbrain.harness.verdicts.guarantees import (
     EVENTUAL,
     EXACTLY_ONCE,
     LEVELS,
-    OF_OBJECTS,
     OF_SESSIONS,
     OF_SNAPSHOTS,
     STRICT,
@@ -34,13 +33,29 @@ from splitbrain.harness.verdicts.guarantees import (
     find_tested,
     is_isolation_level,
     level_of,
-    list_implied,
 )
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
     from splitbrain.harness.interfaces.system import System
     from splitbrain.workloads.protocol import Workload
+
+WORKLOADS: Final[Mapping[str, str | None]] = {
+    TRANSACTIONS: "txn",
+    AT_LEAST_ONCE: "queue",
+    EXACTLY_ONCE: "queue",
+    "bank": "bank",
+    "long-fork": "long-fork",
+    "append-only": "append",
+    "counter": "counter",
+    "fenced-lock": "lock",
+    "set-full": "set",
+    "unique-ids": "ids",
+    **dict.fromkeys(OF_SESSIONS, "session"),  # only this workload moves sessions between replicas
+    "linearizability": None,
+    EVENTUAL: "set",
+}
+"""The workload that tests each guarantee; None for the default one. If several are checked, the first here decides."""
 
 
 class ResolvedTest(Protocol):
@@ -61,7 +76,9 @@ class ResolvedTest(Protocol):
 
 def promises_of(plan: Plan, system: System) -> RunPromises | None:
     """Return what is promised with the plan's settings and workload; None if the system and the plan don't say."""
-    table = _build_table(plan) if plan.promises else system.promises
+    # A system without a table guarantees whatever is checked.
+    declared = plan.promises or (plan.check if system.promises is None else ())
+    table = _build_table(plan, declared) if declared else system.promises
     if table is None:
         return None
     if plan.nodes == 1:
@@ -73,7 +90,7 @@ def promises_of(plan: Plan, system: System) -> RunPromises | None:
     defaults = {option.name: option.default for option in system.options}
     settings = defaults | unprefix_options(plan.options, system.name)
     return RunPromises(
-        system=system.name, table=table, settings=settings, judged=judged, covers_all_faults=bool(plan.promises)
+        system=system.name, table=table, settings=settings, judged=judged, covers_all_faults=bool(declared)
     )
 
 
@@ -146,66 +163,66 @@ def may_kill_all(test: ResolvedTest) -> bool:
     return promises.table.survives_kills(promises.settings)
 
 
-# ── --promises and --level ───────────────────────────────────────────────────────────────────────────────────────────
+# ── --check, --promises and --level ──────────────────────────────────────────────────────────────────────────────────
 
 
-def _build_table(plan: Plan) -> PromiseTable:
-    """Build the table of a system that promises exactly `--promises`, and after a loss of data only with durability."""
-    names = plan.promises
+def _build_table(plan: Plan, names: Sequence[str]) -> PromiseTable:
+    """Build the table of a system that guarantees exactly `names`, and after a loss of data only with durability."""
+    flag = "--promises" if plan.promises else "--check"
     guarantees = [TRANSACTIONS if is_isolation_level(name) else name for name in names]
-    levels = [name for name in names if is_isolation_level(name)]
-    isolation = levels[0] if levels else STRICT.name
+    isolation = _find_level(names) or STRICT.name
     breaks = []
     if "durability" not in names:
         given_up = " ".join([*guarantees, "durability"])
-        breaks.append(
-            Break(given_up, "a power failure may lose data, and --promises has no durability", faults="power")
-        )
-        if _may_hold_only_copy_in_memory(plan):
-            reason = "a kill may lose data that is only in memory, and --promises has no durability"
+        breaks.append(Break(given_up, f"a power failure may lose data, and {flag} has no durability", faults="power"))
+        if _may_hold_only_copy_in_memory(plan, names):
+            reason = f"a kill may lose data that is only in memory, and {flag} has no durability"
             breaks.append(Break(given_up, reason, faults="kill"))
     return PromiseTable({}, *breaks, guarantees=guarantees, isolation=isolation)
 
 
-def _may_hold_only_copy_in_memory(plan: Plan) -> bool:
+def _may_hold_only_copy_in_memory(plan: Plan, guarantees: Sequence[str]) -> bool:
     """Whether one node of the user's may be alone with the data, and nothing says that they outlast its process."""
     is_single_server = plan.nodes == 1 and plan.on != "running"  # there, nothing is killed
     is_alone = plan.system == "own" and (is_single_server or plan.has_roles)
-    rules_out_loss = not {EVENTUAL, AT_LEAST_ONCE, EXACTLY_ONCE}.isdisjoint(plan.promises)
+    rules_out_loss = not {EVENTUAL, AT_LEAST_ONCE, EXACTLY_ONCE}.isdisjoint(guarantees)
     return is_alone and not rules_out_loss and not uses_data_folder(plan)
 
 
 def check_names(plan: Plan) -> None:
-    """Raise `PlanError` if the plan's level or one of its promises does not exist."""
-    level_names = [level.name for level in LEVELS]
+    """Raise `PlanError` if a guarantee or the level of the plan does not exist, or if they contradict each other."""
     if plan.level and level_of(plan.level) is None:
         raise PlanError(f"--level: {describe_unknown(plan.level)}.")
-    for name in plan.promises:
-        if name not in OF_OBJECTS and not is_isolation_level(name) and name not in registry.names("checkers"):
-            known = [*OF_OBJECTS, EVENTUAL, AT_LEAST_ONCE, EXACTLY_ONCE, *level_names]
-            raise PlanError(f"--promises: there is no guarantee {name!r}.{suggest_name(name, known)}")
-    promised_levels = [name for name in plan.promises if is_isolation_level(name)]
-    if len(promised_levels) > 1:
-        raise PlanError("--promises names several isolation levels: keep the strongest.")
+    _check_guarantee_names("--check", plan.check)
+    _check_guarantee_names("--promises", plan.promises)
+    if plan.check and plan.checkers:
+        raise PlanError("--check replaces --checkers: name everything in --check.")
+    checked_level = _find_level(plan.check)
+    if checked_level and plan.level and level_of(checked_level) != level_of(plan.level):
+        raise PlanError(f"--check names the level {checked_level}, but --level is {plan.level}: leave out --level.")
 
 
-def choose_workload(fields: Mapping[str, object]) -> str | None:
-    """Return the workload that tests the level or the promises in these fields; None if the default workload does."""
-    names = fields.get("promises")
-    if not isinstance(names, tuple | list):
-        names = ()
-    if fields.get("level") or any(is_isolation_level(name) for name in names):
+def _check_guarantee_names(flag: str, names: Sequence[str]) -> None:
+    checkers = registry.names("checkers")
+    for name in names:
+        if name not in checkers and not is_isolation_level(name):
+            known = [*checkers, *(level.name for level in LEVELS)]
+            raise PlanError(f"{flag}: there is no guarantee {name!r}.{suggest_name(name, known)}")
+    if len(set(filter(is_isolation_level, names))) > 1:
+        raise PlanError(f"{flag} names several isolation levels: keep the strongest.")
+
+
+def _find_level(names: Sequence[str]) -> str:
+    return next(filter(is_isolation_level, names), "")
+
+
+def choose_workload(names: Sequence[str]) -> str | None:
+    """Return the workload that tests these guarantees best; None if the default workload does."""
+    if _find_level(names):
         return "txn"
-    if AT_LEAST_ONCE in names or EXACTLY_ONCE in names:
-        return "queue"
-    if "bank" in names:
-        return "bank"
-    if "linearizability" in names:
-        return None
-    if any(name in OF_OBJECTS and name != "durability" for name in names):
-        return "session"
-    if EVENTUAL in names:
-        return "set"
+    for guarantee, workload in WORKLOADS.items():
+        if guarantee in names:
+            return workload
     return None
 
 
@@ -220,65 +237,80 @@ def choose_level(plan: Plan, system: System, workload: Workload) -> str:
             raise PlanError(f"--level is about transactions, and {plan.workload} is not judged by one: add -w txn.")
         return ""
     promises = promises_of(plan, system)
-    if plan.level or promises is None:
-        return plan.level
+    requested = plan.level or _find_level(plan.check)
+    if requested or promises is None:
+        return requested
     level = promises.table.level(promises.settings)
     return "" if level == STRICT.name else level
 
 
 def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
-    """Return the checkers for exactly what `--promises` declares, as far as the workload can test it.
+    """Return the checkers for exactly the plan's `guarantees`, as far as the workload can test them.
 
     Raises:
-        PlanError: The workload can test none of the promises.
+        PlanError: The workload can test none of them.
     """
-    promised = RunPromises(system=plan.system, table=_build_table(plan), settings={}).guarantees
+    from splitbrain.checkers.core.advisory import Extra
 
-    # The workload's own checkers, if everything that they judge is promised.
+    names = plan.guarantees
+    implied = RunPromises(system=plan.system, table=_build_table(plan, names), settings={}).guarantees
+
+    # The workload's own checkers, if they check nothing beyond these guarantees.
     chosen = []
-    covered: set[str] = set()
+    covered = set()
     for checker in workload.checkers(plan):
-        if all(find_covering([name], promised) for name in checker.info.judged):
+        if isinstance(checker, Extra) and checker.info.name in plan.check:
+            checker = checker.checker  # the user asked for it, so it is not just advisory
+        if all(find_covering([name], implied) for name in checker.info.judged):
             chosen.append(checker)
-            for name in checker.info.judged:
-                covered.update(list_implied(name))
+            covered.update({checker.info.name, *checker.info.judged})
 
-    # For each other promise, the checker of that name, if it understands the workload's model.
+    # For each other guarantee, the checker of that name.
     model = workload.header(plan).model
-    extra_names = []
-    for name in plan.promises:
-        if name not in covered and name in registry.names("checkers"):
-            [checker] = suites.create_checkers([name])
-            if model in checker.info.models:
-                extra_names.append(name)
-    chosen += suites.create_checkers(extra_names)
+    chosen += suites.create_checkers([name for name in names if name not in covered and _can_check(name, model)])
 
     appends_to_lists = plan.workload == "txn" and not plan.options.get("values") and plan.options.get("writes") != 1
-    if "durability" in plan.promises and appends_to_lists:
+    if "durability" in names and appends_to_lists:
         from splitbrain.checkers.transactions.durability import DurableAppends
 
         chosen.append(DurableAppends())
 
     if not any(checker.info.judged for checker in chosen):
         hint = ""
-        if EVENTUAL in plan.promises:
+        if EVENTUAL in names:
             hint = " Eventual consistency needs -w set or -w counter."
-        elif "durability" in plan.promises:
+        elif "durability" in names:
             hint = " Add what reads must show, such as linearizability or eventual."
-        raise PlanError(f"The {plan.workload} workload tests none of --promises {','.join(plan.promises)}.{hint}")
+        elif better := choose_workload(names):
+            hint = f" Use -w {better}."
+        flag = "--check" if plan.check else "--promises"
+        raise PlanError(f"The {plan.workload} workload tests none of {flag} {','.join(names)}.{hint}")
     return chosen
 
 
+def _can_check(name: str, model: str) -> bool:
+    """Whether there is a checker of this name that adds something for histories of this model."""
+    from splitbrain.checkers.core.protocol import REGISTER_MODELS
+
+    if name not in registry.names("checkers"):
+        return False
+    if name == "linearizability":
+        return model in REGISTER_MODELS  # for other objects, the workload has a faster checker of its own
+    [checker] = suites.create_checkers([name])
+    if not checker.info.models:
+        return bool(checker.info.judged)  # every run has the checkers that only measure
+    return model in checker.info.models
+
+
 def find_untested_promises(test: ResolvedTest) -> dict[str, str]:
-    """Return the promises in `--promises` that no checker of a test judges, each with options that would test it."""
-    if not test.plan.promises:
-        return {}
+    """Return the plan's `guarantees` that no checker of a test judges, each with options that would test it."""
     guarantees, levels = find_tested(find_judged(test), level_of(test.plan.level) or STRICT)
     untested = {}
-    for name in test.plan.promises:
+    guarantees.update(checker.info.name for checker in test.checkers)
+    for name in test.plan.guarantees:
         level = level_of(name) if is_isolation_level(name) else None
         is_tested = name in guarantees if level is None else level.name in levels
         if not is_tested:
-            workload = choose_workload({"promises": [name]}) or "register"
-            untested[name] = f"-w {workload} --promises {name}"
+            workload = choose_workload([name]) or "register"
+            untested[name] = f"-w {workload} --check {name}"
     return untested

@@ -66,9 +66,9 @@ def result_of_failure(test: Test, failure: Failure) -> Result:
 
 def find_unchecked(test: Test) -> list[str]:
     """Return the guarantees of the workload that the plan's own list of checkers or promises leaves out."""
-    if not test.plan.checkers and not test.plan.promises:
+    if not test.plan.checkers and not test.plan.guarantees:
         return []
-    covered = set(test.plan.promises)
+    covered = set(test.plan.guarantees)
     for checker in test.checkers:
         covered.update(checker.info.judged)
     unchecked = []

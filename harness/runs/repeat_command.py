@@ -72,7 +72,7 @@ def _must_name_field(plan: Plan, defaults: Plan, name: str) -> bool:
     # In these cases, the field's default may differ from the one in `defaults`.
     if name == "nodes" and (environment_traits(plan.on).is_remote or not _is_practice_store(plan)):
         return True
-    if name == "workload" and (plan.level or plan.promises or is_url(plan.options.get("client"))):
+    if name == "workload" and (plan.level or plan.guarantees or is_url(plan.options.get("client"))):
         return True
     if name == "nemesis" and "server" in plan.options and "{data}" not in str(plan.options["server"]):
         return True  # a server that keeps no data is killed only on request

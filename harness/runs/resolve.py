@@ -298,7 +298,8 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
 def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, workload: Workload | None) -> Plan:
     """Build a plan from the user's fields. The system's defaults fill in the others."""
     defaults = {"nodes": system.nodes, **system.defaults}
-    options = build_plan(fields).options
+    given = build_plan(fields)
+    options = given.options
     if url_clients := find_url_clients(options):
         defaults |= url_clients.defaults
         if url_clients.url.is_fixed and isinstance(system, OwnServer) and not options.get("server"):
@@ -306,9 +307,11 @@ def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, 
     if not isinstance(system, Simulated):
         defaults.setdefault("on", "docker")
         defaults.setdefault("time_limit_s", system.lifecycle.run_s)
-    workload_for_promises = promises.choose_workload(fields)
-    if workload_for_promises:
-        defaults.setdefault("workload", workload_for_promises)
+    best_workload = "txn" if given.level else promises.choose_workload(given.guarantees)
+    if best_workload == "session" and defaults.get("workload") == "register":
+        defaults["workload"] = best_workload  # it needs no other operations
+    elif best_workload:
+        defaults.setdefault("workload", best_workload)
 
     names = {"system": system_name}
     if workload is not None:
@@ -365,7 +368,7 @@ def _complete_plan(selection: Selection, *, nodes_are_set: bool) -> Plan:
 def _find_level_of_url(plan: Plan, selection: Selection) -> str:
     """Return the isolation level that the clients of a URL ask for, if nothing else says what is promised."""
     clients = find_url_clients(plan.options)
-    is_declared = bool(plan.promises) or selection.system.promises is not None
+    is_declared = bool(plan.guarantees) or selection.system.promises is not None
     if clients is None or is_declared or not suites.is_transactional(selection.workload.header(plan).model):
         return ""
     return clients.find_level(unprefix_options(plan.options, selection.system.name))
@@ -442,7 +445,7 @@ def can_stop_early(test: Test) -> bool:
 
 def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
     """Return the checkers that the plan names. If it names none, its promises decide, or else its workload."""
-    if plan.promises and not plan.checkers:
+    if plan.guarantees and not plan.checkers:
         return tuple(promises.choose_checkers(plan, workload))
     workload_checkers = {checker.info.name: checker for checker in workload.checkers(plan)}
     if not plan.checkers:

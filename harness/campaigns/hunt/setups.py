@@ -49,7 +49,7 @@ SIZES: Final = {1: 1.3, 3: 2.0, 5: 0.9}
 """The weight of each other number of nodes. A single node has no replica that could hide what its disk has lost."""
 SIZING_FIELDS: Final = frozenset({"nodes", "faults", "episodes", "operations", "target"})
 """The fields of a plan that name the nodes, or are written for their number."""
-JUDGING_FIELDS: Final = frozenset({"promises", "checkers"})
+JUDGING_FIELDS: Final = frozenset({"check", "promises", "checkers"})
 """With these, a user says what must hold with the settings as they are."""
 UNUSUAL_OPTIONS: Final = 2.5
 """About how many options of a round are unusual. If all were at once, they would undo each other."""

@@ -299,7 +299,7 @@ class Swarm:
 
     def _may_stop(self, test: Test) -> bool:
         """Whether a real round may end at its first violation."""
-        return self._may_stop_early and can_stop_early(test) and not test.plan.checkers and not test.plan.promises
+        return self._may_stop_early and can_stop_early(test) and not test.plan.checkers and not test.plan.guarantees
 
     def _choose_world(self, world: dict[str, Setting], picks: Picks) -> dict[str, Setting]:
         """Choose the order in which the simulation runs callbacks, unless the user has."""
