@@ -15,6 +15,9 @@ from typing import Any
 import msgspec
 import numpy as np
 
+from splitbrain.checkers.core.examples import (
+    select_examples,
+)
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.errors import HistoryError
@@ -22,7 +25,6 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operations
 from splitbrain.harness.verdicts.verdict import Anomaly
 
-ANOMALIES_MAX = 100
 """A verdict lists at most this many anomalies."""
 _CHUNK_ROWS = 65_536
 
@@ -147,5 +149,5 @@ def find_earliest_ends(calls: Sequence[Call]) -> list[Call]:
 
 
 def select_anomalies(anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
-    """Select the anomalies for a verdict: the first ANOMALIES_MAX, by culprit."""
-    return tuple(sorted(anomalies, key=lambda anomaly: anomaly.culprit or 0)[:ANOMALIES_MAX])
+    """Select the examples for a verdict: the earliest, by culprit."""
+    return select_examples(sorted(anomalies, key=lambda anomaly: anomaly.culprit or 0))

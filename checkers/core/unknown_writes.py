@@ -13,7 +13,7 @@ import msgspec
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import Op, encode_canonical
 from splitbrain.harness.history.operations import NEVER
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict, flatten_verdicts, withdraw_answer
+from splitbrain.harness.verdicts.verdict import SEARCH_INCOMPLETE, Anomaly, Verdict, flatten_verdicts, withdraw_answer
 
 
 def drop_explained_anomalies(history: History, verdict: Verdict) -> Verdict:
@@ -24,7 +24,9 @@ def drop_explained_anomalies(history: History, verdict: Verdict) -> Verdict:
     unexplained = tuple(anomaly for anomaly in anomalies if _find_explaining_write(history, verdict, anomaly) is None)
     if unexplained:
         counts = {**verdict.counts, "anomalies": len(unexplained)}
-        return msgspec.structs.replace(verdict, anomalies=unexplained, counts=counts)
+        if verdict.unlisted:  # nothing says which of those are explained
+            counts[SEARCH_INCOMPLETE] = 1
+        return msgspec.structs.replace(verdict, anomalies=unexplained, unlisted={}, counts=counts)
 
     write = _find_explaining_write(history, verdict, anomalies[0])
     assert write is not None

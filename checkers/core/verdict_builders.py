@@ -7,6 +7,9 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from splitbrain.checkers.core.calls import Call, select_anomalies
+from splitbrain.checkers.core.examples import (
+    with_anomalies,
+)
 from splitbrain.checkers.core.proven_anomalies import record_proven
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
@@ -55,13 +58,8 @@ def build_verdict(
     """
     counts = {"anomalies": len(anomalies), **counts}
     if anomalies:
-        return Verdict(
-            checker=checker,
-            answer="invalid",
-            summary=wrong or _count_by_name(anomalies),
-            anomalies=select_anomalies(list(anomalies)),
-            counts=counts,
-        )
+        verdict = Verdict(checker=checker, answer="invalid", summary=wrong or _count_by_name(anomalies), counts=counts)
+        return with_anomalies(verdict, anomalies, select_anomalies(list(anomalies)))
     if why_inconclusive:
         return Verdict(
             checker=checker, answer="unknown", summary="Inconclusive.", counts=counts, reason=why_inconclusive

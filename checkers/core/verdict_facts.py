@@ -14,7 +14,14 @@ from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.harness.base import plugin_files
 from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.verdicts.verdict import CHECKER_FAILURES, Anomaly, Answer, Verdict, flatten_verdicts
+from splitbrain.harness.verdicts.verdict import (
+    CHECKER_FAILURES,
+    SEARCH_INCOMPLETE,
+    Anomaly,
+    Answer,
+    Verdict,
+    flatten_verdicts,
+)
 
 
 def accept_verdict(returned: object, info: CheckerInfo) -> Verdict:
@@ -68,6 +75,7 @@ def with_proven(verdict: Verdict, info: CheckerInfo, anomalies: Sequence[Anomaly
         answer="invalid",
         summary="The checker did not finish, so there may be more anomalies.",
         anomalies=tuple(anomalies),
+        counts={SEARCH_INCOMPLETE: 1},
         reason=verdict.reason,
     )
     return with_facts(violation, info)

@@ -39,6 +39,9 @@ import msgspec
 
 from splitbrain.checkers.certificates.total_queue import verify_at_least_once, verify_exactly_once
 from splitbrain.checkers.core.calls import Call, find_earliest_ends, group_by_key, select_anomalies
+from splitbrain.checkers.core.examples import (
+    with_anomalies,
+)
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value
@@ -102,13 +105,9 @@ class ExactlyOnce:
         acknowledged = sum(call.ok and call.f == "enqueue" for calls in keys.values() for call in calls)
         counts = {"anomalies": len(anomalies), "keys": len(keys), "acknowledged_elements": acknowledged, **totals}
         if anomalies:
-            return Verdict(
-                checker=name,
-                answer="invalid",
-                summary=_summarize_damage(totals, acknowledged, allows_redelivery=self.allows_redelivery),
-                anomalies=select_anomalies(anomalies),
-                counts=counts,
-            )
+            summary = _summarize_damage(totals, acknowledged, allows_redelivery=self.allows_redelivery)
+            verdict = Verdict(checker=name, answer="invalid", summary=summary, counts=counts)
+            return with_anomalies(verdict, anomalies, select_anomalies(anomalies))
         if why_inconclusive:
             summary = "Not every queue was seen empty at the end."
             return Verdict(checker=name, answer="unknown", summary=summary, counts=counts, reason=why_inconclusive)

@@ -67,7 +67,7 @@ class OffsetConsistency:
             return Verdict(checker=self.info.name, answer="unknown", summary="Inconclusive.", reason=reason)
         if verdict.answer == "valid":
             verdict = replace(verdict, summary="Each group read back its last committed offsets.")
-        return replace(verdict, checker=self.info.name, anomalies=anomalies)
+        return replace(verdict, checker=self.info.name, anomalies=anomalies, unlisted={})
 
 
 class _OffsetRegisters(NamedTuple):

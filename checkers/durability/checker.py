@@ -52,6 +52,10 @@ from dataclasses import dataclass, field
 from typing import Any, Final, Literal, NamedTuple
 
 from splitbrain.checkers.certificates.durability import verify_durability
+from splitbrain.checkers.core.examples import (
+    EXAMPLES_MAX,
+    group_by_name,
+)
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version
@@ -63,7 +67,6 @@ from splitbrain.harness.history.op import FINAL_READS, READS_CUT, Version
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
 from splitbrain.harness.verdicts.verdict import MISSED_WRITES, Anomaly, Verdict
 
-ANOMALIES_MAX: Final = 100
 KEYS_NAMED_MAX: Final = 5
 
 # The values of `KeyAccess.reads`.
@@ -285,7 +288,8 @@ class _LossFinder:
             checker=self.name,
             answer="invalid",
             summary=summary,
-            anomalies=tuple(_describe_loss(self.history.operations, loss) for loss in losses[:ANOMALIES_MAX]),
+            anomalies=tuple(_describe_loss(self.history.operations, loss) for loss in losses[:EXAMPLES_MAX]),
+            unlisted=group_by_name(map(_locate_loss, losses[EXAMPLES_MAX:])),
             counts=counts,
             certificate={"lost": [loss.write.invoke for loss in losses]},
         )
@@ -461,6 +465,13 @@ def _list_written_versions(accesses: Sequence[KeyAccess]) -> Iterator[tuple[int,
 def _get_version(access: KeyAccess) -> Version:
     assert access.version is not None
     return access.version
+
+
+def _locate_loss(loss: LostWrite) -> tuple[str, int]:
+    """Return the name of the anomaly, and the invocation at which reports plot it."""
+    if loss.garbage == "all":
+        return "garbage-read", loss.final.invoke
+    return "lost-write", loss.write.invoke
 
 
 def _describe_loss(operations: Operations, loss: LostWrite) -> Anomaly:

@@ -37,6 +37,9 @@ from typing import Any, Final
 import numpy as np
 
 from splitbrain.checkers.core.calls import iterate_calls
+from splitbrain.checkers.core.examples import (
+    with_anomalies,
+)
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import record_anomaly
 from splitbrain.checkers.health.statistics import (
@@ -56,7 +59,6 @@ from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 LISTED_MAX: Final = 1000
 """The certificate lists at most this many outages, and this many faults."""
-ANOMALIES_MAX: Final = 100
 DIP_S: Final = 1.0
 """The throughput during a fault is compared with at least this many seconds before it."""
 TIMELY: Final = "timely-recovery"
@@ -148,11 +150,10 @@ class Availability:
             *self._check_outages(unserved),
             *self._check_recoveries(history, windows, per_fault),
         ]
-        return Verdict(
+        verdict = Verdict(
             checker=self.info.name,
             answer="invalid" if anomalies else "valid",
             summary=_summarize(measures, len(windows)),
-            anomalies=tuple(anomalies[:ANOMALIES_MAX]),
             counts={
                 "bounds": self._count_limits(),
                 "faults": len(windows),
@@ -162,6 +163,7 @@ class Availability:
             measures=measures,
             certificate={"outages_s": outages_s[:LISTED_MAX], "faults": per_fault[:LISTED_MAX]},
         )
+        return with_anomalies(verdict, anomalies)
 
     def _check_success_share(self, history: History, share: float) -> list[Anomaly]:
         if self.ok_share_min is None or share >= self.ok_share_min:

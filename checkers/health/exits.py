@@ -13,6 +13,9 @@ import math
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from splitbrain.checkers.core.examples import (
+    with_anomalies,
+)
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.harness.base.words import format_count
@@ -34,7 +37,6 @@ from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 GRACE_S: Final = 5.0
 """How long after the lifting a server that ran into temporary damage may take to exit."""
 AFTER_UPGRADE: Final = "After the upgrade, "
-ANOMALIES_MAX: Final = 100
 DAMAGES_MAX: Final = 2
 """How many torn files or unsynced folders a sentence names."""
 QUOTE_MAX: Final = 270
@@ -121,10 +123,9 @@ def check_servers(
         checker=INFO.name,
         answer="invalid",
         summary=summary if nodes else "The cluster was not ready in time.",
-        anomalies=tuple(anomalies[:ANOMALIES_MAX]),
         counts={"anomalies": len(anomalies)},
     )
-    return with_facts(verdict, INFO)
+    return with_facts(with_anomalies(verdict, anomalies), INFO)
 
 
 def find_excuse(server_exit: ServerExit, faults: Sequence[FaultWindow]) -> str:

@@ -99,6 +99,7 @@ KINDS: Final = (
         one="log line reports a crash",
         many="log lines report a crash",
         severity=44,
+        counted="anomalies",
     ),
 )
 

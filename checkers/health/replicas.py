@@ -16,6 +16,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from splitbrain.checkers.core.examples import (
+    EXAMPLES_MAX,
+)
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.checkers.health.exits import may_stay_down
@@ -47,7 +50,6 @@ STUCK: Final = AnomalyKind(
     cause="lost write",
 )
 INFO: Final = CheckerInfo(name="replicas", guarantees=(CONVERGENCE,), kinds=(DIVERGED, STUCK))
-ANOMALIES_MAX: Final = 100
 FAULTS_NAMED_MAX: Final = 3
 
 
@@ -176,7 +178,7 @@ def _report_divergence(audit: Audit, final: Audit | None, history: str) -> Verdi
         summary = f"The replicas differ on {audit.differing:,} of {format_count(audit.keys, 'key')}."
         sentences = [
             (each.key, f"{when}, {_describe(each)}. All of them showed later writes, and {later}")
-            for each in audit.differences[:ANOMALIES_MAX]
+            for each in audit.differences[:EXAMPLES_MAX]
         ]
     else:
         summary = "The digests of the replicas differ."

@@ -25,6 +25,9 @@ import numpy as np
 
 from splitbrain.checkers import models
 from splitbrain.checkers.certificates.registers import verify_registers
+from splitbrain.checkers.core.examples import (
+    EXAMPLES_MAX,
+)
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, CheckerInfo
 from splitbrain.checkers.linearizability.double_holders import find_double_holders
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
@@ -47,7 +50,6 @@ from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Symptom, Verdic
 if TYPE_CHECKING:
     from splitbrain.checkers.certificates import Checks
 
-ANOMALIES_SHOWN: Final = 100
 
 _INFO: Final = CheckerInfo(
     name="linearizability",
@@ -284,7 +286,7 @@ def _select_shown(anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
     for anomaly in anomalies:
         counts[anomaly.name, anomaly.rule] += 1
         turns.append(counts[anomaly.name, anomaly.rule])
-    chosen = sorted(range(len(anomalies)), key=turns.__getitem__)[:ANOMALIES_SHOWN]
+    chosen = sorted(range(len(anomalies)), key=turns.__getitem__)[:EXAMPLES_MAX]
     return tuple(anomalies[index] for index in sorted(chosen))
 
 

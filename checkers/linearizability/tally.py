@@ -10,7 +10,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
+from msgspec.structs import replace
+
 from splitbrain.checkers.core.calls import select_anomalies
+from splitbrain.checkers.core.examples import (
+    with_anomalies,
+)
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.wording import describe_key
@@ -139,16 +144,17 @@ class Tally:
         """Combine the results for all objects."""
         orders = [self.orders[number] for number in sorted(self.orders)]
         undecided_keys = tuple(target.key for target, _ in self.undecided.values())
-        return Verdict(
+        verdict = Verdict(
             checker,
             answer=self.answer,
             summary=summary,
-            anomalies=self.complete_anomalies(select(self.anomalies)),
             counts=counts,
             reason=self._explain_undecided(budget) if self._is_incomplete() else "",
             certificate={"keys": orders} if self.answer == "valid" else {},
             undecided_keys=undecided_keys[:UNDECIDED_KEYS_MAX],
         )
+        verdict = with_anomalies(verdict, self.anomalies, select(self.anomalies))
+        return replace(verdict, anomalies=self.complete_anomalies(verdict.anomalies))
 
     def complete_anomalies(self, listed: Sequence[Anomaly]) -> tuple[Anomaly, ...]:
         """Add what is too expensive to compute for anomalies that the verdict does not list."""

@@ -25,12 +25,19 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import chain, combinations
+from itertools import combinations
 from typing import Any, Final
 
 import numpy as np
 
 from splitbrain.checkers.certificates.sessions import verify_sessions
+from splitbrain.checkers.core.calls import select_anomalies
+from splitbrain.checkers.core.examples import (
+    EXAMPLES_MAX,
+    group_by_name,
+    list_unlisted,
+    with_anomalies,
+)
 from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.proven_anomalies import record_proven
 from splitbrain.checkers.core.wording import format_key, format_plain
@@ -57,7 +64,6 @@ from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History
 from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict, answers_by_guarantee
 
-ANOMALIES_MAX: Final = 100
 KEYS_NAMED_MAX: Final = 3
 Spent = Callable[[], bool]
 
@@ -273,20 +279,14 @@ class _SessionJudge:
     def _invalid_verdict(self, findings: Findings) -> Verdict:
         """Report the smallest violated sets of guarantees, and for each guarantee whether it is in one."""
         trace = self.trace
-        counts: dict[str, int] = {}
-        by_guarantee: dict[str, list[Anomaly]] = {}
+        broken: dict[str, Verdict] = {}
         if trace.impossible:
-            counts[INTEGRITY] = len(trace.impossible)
-            explain = SessionExplainer(trace, self.rules)
-            by_guarantee[INTEGRITY] = [explain.impossible(read) for read in trace.impossible[:ANOMALIES_MAX]]
+            broken[INTEGRITY] = self._report_impossible_reads()
         for rules, violated in self._find_minimal_violations(findings).items():
             with overtime():  # that search may have used up the time
                 explain = SessionExplainer(trace, rules)
-                anomalies = [record_proven(explain.stale(read)) for read in violated.stale[:ANOMALIES_MAX]]
-                if violated.cycle:
-                    anomalies.append(explain.cycle(violated.cycle))
-            by_guarantee[explain.guarantee] = anomalies
-            counts[explain.guarantee] = len(violated.stale) or 1  # a cycle counts as one
+                broken[explain.guarantee] = self._report_stale_reads(explain, violated, explain.stale)
+        counts = {name: part.counts["anomalies"] for name, part in broken.items()}
         self.counts["anomalies"] = sum(counts.values())
         violations = [
             f"{format_count(number, 'violation')} of {name.replace('+', ' together with ')}"
@@ -295,14 +295,48 @@ class _SessionJudge:
         reads = format_count(self.counts["reads"], "read")
         summary = f"Judged by {self.rules.definition}: {', '.join(violations)} in {reads}."
         if not self.part_names:
-            anomalies = sorted(chain(*by_guarantee.values()), key=lambda anomaly: anomaly.culprit or 0)
-            verdict = self._verdict("invalid", summary, anomalies=tuple(anomalies[:ANOMALIES_MAX]))
+            verdict = self._merge_parts(summary, list(broken.values()))
         else:
-            verdict = self._verdict("invalid", summary, parts=tuple(self._parts(by_guarantee, counts)))
+            verdict = self._verdict("invalid", summary, parts=(*self._list_other_parts(broken), *broken.values()))
         return self.rules.definition.named_in(verdict)
 
-    def _parts(self, by_guarantee: Mapping[str, Sequence[Anomaly]], counts: Mapping[str, int]) -> Iterator[Verdict]:
-        """One verdict for each guarantee, and one for whatever else is broken."""
+    def _report_impossible_reads(self) -> Verdict:
+        explain = SessionExplainer(self.trace, self.rules)
+        anomalies = [explain.impossible(problem) for problem in self.trace.impossible[:EXAMPLES_MAX]]
+        others = [(problem.rule, problem.read) for problem in self.trace.impossible[EXAMPLES_MAX:]]
+        return self._build_part(INTEGRITY, anomalies, others)
+
+    def _report_stale_reads(
+        self, explain: SessionExplainer, findings: Findings, explain_read: Callable[[int], Anomaly]
+    ) -> Verdict:
+        """Explain only the first stale reads, because each explanation needs a search."""
+        anomalies = [record_proven(explain_read(read)) for read in findings.stale[:EXAMPLES_MAX]]
+        if findings.cycle:
+            anomalies.append(explain.cycle(findings.cycle))
+        others = [(explain.guarantee, read) for read in findings.stale[EXAMPLES_MAX:]]
+        return self._build_part(explain.guarantee, anomalies, others)
+
+    def _build_part(self, guarantee: str, anomalies: Sequence[Anomaly], others: Sequence[tuple[str, int]]) -> Verdict:
+        """`others` has the name and the read of each anomaly without an explanation."""
+        count = len(anomalies) + len(others)
+        part = build_part_verdict(
+            guarantee,
+            "invalid",
+            summary=f"{format_count(count, 'violation')} in {format_count(self.counts['reads'], 'read')}.",
+            counts={"anomalies": count},
+            unlisted=group_by_name((name, int(self.trace.invoke[read])) for name, read in others),
+        )
+        return with_anomalies(part, anomalies)
+
+    def _merge_parts(self, summary: str, parts: Sequence[Verdict]) -> Verdict:
+        """Build a verdict without parts that has the anomalies of all of them."""
+        anomalies = [anomaly for part in parts for anomaly in part.anomalies]
+        unlisted = group_by_name(location for part in parts for location in list_unlisted(part))
+        verdict = self._verdict("invalid", summary, unlisted=unlisted)
+        return with_anomalies(verdict, anomalies, select_anomalies(anomalies))
+
+    def _list_other_parts(self, by_guarantee: Mapping[str, Verdict]) -> Iterator[Verdict]:
+        """Yield a verdict for each guarantee that has no anomalies of its own."""
         for name in self.part_names:
             if name in by_guarantee:
                 continue
@@ -312,11 +346,6 @@ class _SessionJudge:
                 yield build_part_verdict(name, "invalid", summary=f"See {', '.join(broken)}.")
             else:
                 yield build_part_verdict(name, "valid", summary=f"It held; judged by {self.rules.definition}.")
-        for name, anomalies in by_guarantee.items():
-            summary = f"{format_count(counts[name], 'violation')}."
-            yield build_part_verdict(
-                name, "invalid", summary=summary, anomalies=tuple(anomalies), counts={"anomalies": counts[name]}
-            )
 
     def _find_minimal_violations(self, findings: Findings) -> dict[Rules, Findings]:
         """The findings for each of the smallest violated sets of guarantees."""
@@ -364,17 +393,16 @@ class _CausalJudge(_SessionJudge):
     def _invalid_verdict(self, findings: Findings) -> Verdict:
         trace = self.trace
         explain = SessionExplainer(trace, self.rules, guarantee="causal")
-        anomalies = [explain.impossible(read) for read in trace.impossible[:ANOMALIES_MAX]]
-        for read in findings.stale[:ANOMALIES_MAX]:
-            anomalies.append(record_proven(explain.stale(read, findings.newer[read])))
+        parts = [
+            self._report_impossible_reads(),
+            self._report_stale_reads(explain, findings, lambda read: explain.stale(read, findings.newer[read])),
+        ]
         self.counts["anomalies"] = len(trace.impossible) + len(findings.stale) + bool(findings.cycle)
         stale = f"{len(findings.stale):,} of {format_count(self.counts['reads'], 'read')}"
         summary = f"{stale} returned what their session knew to be overwritten."
         if findings.cycle:
-            anomalies.append(explain.cycle(findings.cycle))
             summary = "A write is among its own causes."
-        anomalies.sort(key=lambda anomaly: anomaly.culprit or 0)
-        return self._verdict("invalid", summary, anomalies=tuple(anomalies[:ANOMALIES_MAX]))
+        return self._merge_parts(summary, parts)
 
 
 def judge(trace: ReadTrace, rules: Rules, spent: Spent) -> tuple[Findings, dict[str, Any]]:

@@ -22,6 +22,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.token import verify_token
+from splitbrain.checkers.core.examples import (
+    with_anomalies,
+)
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version
@@ -30,8 +33,6 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.op import Op, Version
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
-
-ANOMALIES_MAX: Final = 100
 
 KINDS: Final = (
     AnomalyKind(
@@ -106,7 +107,7 @@ class _TokenJudge:
             return Verdict(name, "unknown", "Tokens could not be judged.", counts=counts, reason=reason)
         if self.anomalies:
             summary = f"{len(self.anomalies):,} reads were not what their token or their node promised."
-            return Verdict(name, "invalid", summary, anomalies=tuple(self.anomalies[:ANOMALIES_MAX]), counts=counts)
+            return with_anomalies(Verdict(name, "invalid", summary, counts=counts), self.anomalies)
         summary = f"All of {self.carried:,} tokens were honoured, and {self.answered:,} reads are what their nodes had."
         return Verdict(name, "valid", summary, counts=counts, certificate={"reads": self.answered})
 

@@ -34,6 +34,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.certificates.staleness import verify_staleness
+from splitbrain.checkers.core.examples import (
+    EXAMPLES_MAX,
+    group_by_name,
+)
 from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version
 from splitbrain.checkers.staleness.samples import Samples, collect_samples
@@ -42,7 +46,6 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
-ANOMALIES_MAX: Final = 100
 PARTS_MAX: Final = 50
 AFTER_MS: Final = (0, 1, 10, 100, 1_000, 10_000)
 """For each of these times, a measure says how often a read missed a write that had been complete for longer."""
@@ -129,8 +132,12 @@ class _StalenessMeasurement:
 
         if len(too_stale):
             summary = f"{len(too_stale):,} reads were staler than allowed. {summary}"
-            anomalies = tuple(map(self._report_read, too_stale[:ANOMALIES_MAX].tolist()))
-            return msgspec.structs.replace(verdict, answer="invalid", summary=summary, anomalies=anomalies)
+            anomalies = tuple(map(self._report_read, too_stale[:EXAMPLES_MAX].tolist()))
+            others = self._history.operations.invoke[samples.reads.row[too_stale[EXAMPLES_MAX:]]]
+            unlisted = group_by_name(("stale-read", index) for index in others.tolist())
+            return msgspec.structs.replace(
+                verdict, answer="invalid", summary=summary, anomalies=anomalies, unlisted=unlisted
+            )
         reason = self._explain_inconclusive()
         if reason:
             return msgspec.structs.replace(verdict, answer="unknown", reason=reason)

@@ -28,11 +28,15 @@ from typing import Any, Final
 import numpy as np
 
 from splitbrain.checkers.certificates.transactions import EVENTS_PER_S, verify_transactions
+from splitbrain.checkers.core.examples import (
+    group_by_name,
+    with_anomalies,
+)
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, CheckerInfo
 from splitbrain.checkers.transactions.column_reader import LongHistory
 from splitbrain.checkers.transactions.committed import build_committed_graph
 from splitbrain.checkers.transactions.cycles import Cycle
-from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
+from splitbrain.checkers.transactions.dependency_graph import COMPONENTS_MAX, DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
 from splitbrain.checkers.transactions.kinds import KINDS
 from splitbrain.checkers.transactions.missing_appends import find_missing_appends
@@ -41,7 +45,7 @@ from splitbrain.checkers.transactions.registers import RegisterJudge
 from splitbrain.checkers.transactions.strong import StrongJudge, StrongResult
 from splitbrain.checkers.transactions.table import Ints, TransactionTable, tabulate_history
 from splitbrain.checkers.transactions.uncommitted import UncommittedOrder
-from splitbrain.checkers.transactions.weak import WeakJudge, WeakResult
+from splitbrain.checkers.transactions.weak import CYCLES_MAX, WeakJudge, WeakResult
 from splitbrain.checkers.transactions.window import TransactionWindow
 from splitbrain.checkers.transactions.witness import WitnessShrinker
 from splitbrain.checkers.transactions.witness_wording import WitnessWriter
@@ -69,11 +73,10 @@ from splitbrain.harness.verdicts.guarantees import (
     list_broken_levels,
     select_weakest,
 )
-from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict
+from splitbrain.harness.verdicts.verdict import SEARCH_INCOMPLETE, Anomaly, Answer, Verdict
 
 TRANSACTIONS: Final = "transactions"
 """The guarantee that transactions keep the level that was asked for."""
-ANOMALIES_MAX: Final = 100
 TIME_IS_UP: Final = "the time ran out before an order was found or ruled out"
 UNCONDITIONAL_RULES: Final = frozenset({"lost-start", "internal", "garbage-read", "G1a", "incompatible-order"})
 """Rules that apply even if the history cannot be judged as a whole."""
@@ -199,9 +202,11 @@ class _IsolationJudge:
         if not result.why_not and not len(self.table):
             result.why_not = "no operation is a transaction, a read or a write"
         findings = self._select_findings()
+        names = {}  # by rule. Unlisted findings get the name of the last listed one.
         for finding in findings:
-            guarantee = self._name_guarantee(finding.strength, NO_ORDER)
-            result.anomalies.append(self.writer.report_finding(finding, guarantee))
+            anomaly = self.writer.report_finding(finding, self._name_guarantee(finding.strength, NO_ORDER))
+            names[finding.rule] = anomaly.name
+            result.anomalies.append(anomaly)
             result.broken += list_broken_levels(finding.strength, NO_ORDER)
 
         if not result.why_not:
@@ -212,9 +217,9 @@ class _IsolationJudge:
             if result.why_not == TIME_IS_UP and facts.repeats:
                 result.why_not = self.registers.add_advice(TIME_IS_UP)
 
-        rules = {finding.rule for finding in findings}
-        unlisted_count = sum(facts.counts[rule] for rule in rules) - len(findings)
-        return self._build_verdict(result, unlisted_count)
+        unlisted = [(name, index) for rule, name in names.items() for index in facts.unlisted[rule]]
+        cycle_count = len(result.anomalies) - len(findings)
+        return self._build_verdict(result, unlisted, is_complete=cycle_count < min(COMPONENTS_MAX, CYCLES_MAX))
 
     def _select_findings(self) -> list[StepAnomaly]:
         """Return the findings of `Facts` that break the level, and that hold for a history like this one."""
@@ -246,13 +251,18 @@ class _IsolationJudge:
 
     # ── the verdict ──────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _build_verdict(self, result: _LevelResult, unlisted_count: int) -> Verdict:
-        """Build the verdict. `unlisted_count` is the number of findings that `Facts` counted but did not keep."""
+    def _build_verdict(self, result: _LevelResult, unlisted: list[tuple[str, int]], *, is_complete: bool) -> Verdict:
+        """Build the verdict.
+
+        Args:
+            unlisted: The name and the invocation index of each finding that `Facts` did not keep.
+            is_complete: False if a search for cycles may have stopped at its limit.
+        """
         level = self.level.name
         anomalies = _merge_repeated(_sort_worst_first(result.anomalies))
         acknowledged = int(np.count_nonzero(self.table.status == OK))
         counts = {
-            "anomalies": len(anomalies) + unlisted_count,
+            "anomalies": len(anomalies) + len(unlisted),
             "transactions": len(self.table),
             "acknowledged": acknowledged,
         }
@@ -262,15 +272,18 @@ class _IsolationJudge:
             if self.requested_level.allows_phantoms:
                 broken.append(self.requested_level)
                 certificate = {"level": level}  # tells the verifier that no anomaly may rely on a phantom
-            return Verdict(
+            if not is_complete:
+                counts[SEARCH_INCOMPLETE] = 1
+            verdict = Verdict(
                 checker=self.name,
                 answer="invalid",
                 summary=_summarize_broken(broken),
-                anomalies=tuple(anomalies[:ANOMALIES_MAX]),
+                unlisted=group_by_name(unlisted),
                 counts=counts,
                 certificate=certificate,
                 guarantees=self._answer_each_level(broken),
             )
+            return with_anomalies(verdict, anomalies)
         if result.why_not:
             return Verdict(
                 checker=self.name,
@@ -378,7 +391,7 @@ class _IsolationJudge:
 
         result = _LevelResult(why_not=weak.why_not)
         guarantee = self._name_guarantee(level.strength, level.order)
-        for cycle in weak.cycles[:ANOMALIES_MAX]:
+        for cycle in weak.cycles[:CYCLES_MAX]:
             result.anomalies.append(self.writer.report_weak_cycle(cycle, weak.visibility_paths, level, guarantee))
         if result.anomalies:
             result.broken += list_broken_levels(level.strength, level.order)

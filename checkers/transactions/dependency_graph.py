@@ -87,8 +87,11 @@ class DependencyGraph:
     def find_cycles(self, components: Sequence[Ints], level: Level) -> list[Cycle]:
         """Return the weakest cycles of the components. If time runs out, return those that were found until then."""
         cycles: list[Cycle] = []
+        if len(components) > COMPONENTS_MAX:
+            # Sample the whole history, so that a constant failure does not look like a short one.
+            components = [components[number * len(components) // COMPONENTS_MAX] for number in range(COMPONENTS_MAX)]
         try:
-            for members in components[:COMPONENTS_MAX]:
+            for members in components:
                 if cycles:
                     checkpoint()
                 edges = self._select_edges(members)

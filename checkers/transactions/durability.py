@@ -19,6 +19,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.durable_appends import verify_durable_appends
+from splitbrain.checkers.core.examples import (
+    with_anomalies,
+)
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain
@@ -29,7 +32,6 @@ from splitbrain.harness.history.operations import NEVER, OK
 from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 GUARANTEE: Final = "durability"
-ANOMALIES_MAX: Final = 100
 LOST: Final = AnomalyKind(
     name="lost-commit",
     headline="Committed appends were lost",
@@ -84,7 +86,7 @@ class DurableAppends:
         counts = {"anomalies": len(lost), "appends": appends}
         if lost:
             summary = f"{len(lost):,} of {appends:,} committed appends are gone."
-            return Verdict(name, "invalid", summary, anomalies=tuple(lost[:ANOMALIES_MAX]), counts=counts)
+            return with_anomalies(Verdict(name, "invalid", summary, counts=counts), lost)
         if undecided:
             summary = f"No final read shows {undecided:,} of {appends:,} committed appends."
             reason = "a node that may have them did not answer for their lists."

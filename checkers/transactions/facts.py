@@ -43,7 +43,7 @@ from splitbrain.harness.history.scans import select_rows
 from splitbrain.harness.verdicts.guarantees import ATOMIC, COMMITTED, PARALLEL, UNCOMMITTED
 
 FINDINGS_MAX: Final = 100
-"""At most this many findings of each rule are kept; `counts` has the totals."""
+"""At most this many findings of each rule are kept in detail."""
 ELEMENTS_AT_ONCE: Final = 1 << 22
 """How many list elements are compared at a time. It bounds the memory."""
 UNSEEN: Final = 1 << 60
@@ -186,6 +186,7 @@ class Facts:
         table: The steps, without the initial elements of lists. `as_read` still has them.
         initial: The initial state, as in the header.
         findings: Up to FINDINGS_MAX anomalies of each rule. `counts` has the number for each rule.
+        unlisted: By rule, the invocation index of the reader of each further anomaly.
         why_not: Why the history cannot be judged, or "".
         repeats: Whether some read of a register may have several possible writers.
         has_invalid_initial: Whether a key that is appended to starts as neither a list nor null.
@@ -219,6 +220,7 @@ class Facts:
         self.initial = initial
         self.findings: list[StepAnomaly] = []
         self.counts: dict[str, int] = {}
+        self.unlisted: dict[str, list[int]] = {}
         self.why_not = table.why_not
         self.repeats = bool(table.scans)  # an absent key may have been deleted, or never written
         self.key_count = len(table.keys)
@@ -252,18 +254,21 @@ class Facts:
 
     def _report(self, rule: str, *step_columns: Ints, values: Ints | None = None) -> None:
         """Report one finding for each row of the columns. `values` has the code of the value that each is about."""
-        for row in range(self._count_findings(rule, len(step_columns[0]))):
+        for row in range(self._count_findings(rule, step_columns[-1])):
             steps = tuple(int(column[row]) for column in step_columns)
             value = None if values is None else self.table.decode(int(values[row]))
             self.findings.append(StepAnomaly(rule, steps, value))
 
-    def _count_findings(self, rule: str, count: int) -> int:
-        """Count new findings of a rule, and return how many of them are to be kept."""
+    def _count_findings(self, rule: str, reads: Ints) -> int:
+        """Count a new finding of a rule for each of these steps, and return how many of them are to be kept."""
+        count = len(reads)
         if not count:
             return 0
         earlier_count = self.counts.get(rule, 0)
         self.counts[rule] = earlier_count + count
-        return min(count, max(0, FINDINGS_MAX - earlier_count))
+        kept = min(count, max(0, FINDINGS_MAX - earlier_count))
+        self.unlisted.setdefault(rule, []).extend(self.table.invoke[self.table.step_txn[reads[kept:]]].tolist())
+        return kept
 
     def _is_aborted(self, writes: Ints) -> Mask:
         """Whether each write belongs to a failed transaction. -1 stands for no write."""
@@ -672,7 +677,8 @@ class Facts:
             scan_steps = txn_steps[table.places(txn_steps) == place].tolist()
             step = next(step for step in scan_steps if table.keys[table.step_key[step]] == key)
             findings.append(StepAnomaly("stray-row", (step,), rows[key]))
-        self.findings += findings[: self._count_findings("stray-row", len(findings))]
+        reads = np.array([finding.steps[-1] for finding in findings], np.int64)
+        self.findings += findings[: self._count_findings("stray-row", reads)]
 
     # ── rules for both lists and registers ───────────────────────────────────────────────────────────────────────────
 

@@ -25,6 +25,11 @@ from typing import Any, ClassVar, Final, NamedTuple, Protocol, TypeVar, runtime_
 import msgspec
 
 from splitbrain.checkers.core.compose import check_here, ends_by_itself
+from splitbrain.checkers.core.examples import (
+    group_by_name,
+    list_unlisted,
+    with_anomalies,
+)
 from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.separate_process import ProcessError, call_isolated
 from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_unknown_verdict, with_facts
@@ -299,7 +304,7 @@ def merge_verdicts(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
         checker=checker.info.name,
         answer=answer,
         summary=checker.summarize(answer, counts) if failure is None else failure.summary,
-        anomalies=checker.select_anomalies(anomalies),
+        unlisted=group_by_name(location for verdict in deciding for location in list_unlisted(verdict)),
         counts=dict(counts),
         measures=measures,
         reason=_merge_reasons(verdicts, undecided_keys),
@@ -309,7 +314,7 @@ def merge_verdicts(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
         kinds=tuple(kind for verdict in deciding for kind in verdict.kinds),
         undecided_keys=tuple(undecided_keys[:UNDECIDED_KEYS_MAX]),
     )
-    return with_facts(verdict, checker.info)
+    return with_facts(with_anomalies(verdict, anomalies, checker.select_anomalies(anomalies)), checker.info)
 
 
 def was_judged(verdict: Verdict) -> bool:

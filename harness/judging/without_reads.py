@@ -14,6 +14,10 @@ from typing import Final
 import msgspec
 
 from splitbrain.checkers.core.compose import run_checker
+from splitbrain.checkers.core.examples import (
+    group_by_name,
+    list_unlisted,
+)
 from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
 from splitbrain.checkers.core.recheck import recheck
 from splitbrain.harness.history import History
@@ -92,8 +96,9 @@ def _keep_corruptions(verdict: Verdict) -> Verdict | None:
     if not anomalies:
         return None
     summary = "Some reads show a value that no change can have left."
+    unlisted = {name: indices for name, indices in verdict.unlisted.items() if name in names}
     return msgspec.structs.replace(
-        verdict, checker="values", summary=summary, anomalies=anomalies, counts={}, certificate={}
+        verdict, checker="values", summary=summary, anomalies=anomalies, unlisted=unlisted, counts={}, certificate={}
     )
 
 
@@ -120,17 +125,18 @@ def _without_answer(op: Op) -> Op:
 
 def _label_as_updates(verdict: Verdict) -> Verdict:
     """Rename the verdict and its anomalies, so that reports can distinguish them from anomalies of reads."""
-    anomalies = []
-    for anomaly in verdict.anomalies:
+
+    def rename(name: str) -> str:
         # Other kinds already say that no stale read explains the anomaly.
-        if find_kind(anomaly.name, verdicts=[verdict]).cause in ("stale read", "missing at the end"):
-            anomaly = msgspec.structs.replace(anomaly, name=CONFLICTING_UPDATES.name)
-        anomalies.append(anomaly)
+        may_be_stale = find_kind(name, verdicts=[verdict]).cause in ("stale read", "missing at the end")
+        return CONFLICTING_UPDATES.name if may_be_stale else name
+
     return msgspec.structs.replace(
         verdict,
         checker="updates",
         summary=f"Without the reads: {verdict.summary}",
-        anomalies=tuple(anomalies),
+        anomalies=tuple(msgspec.structs.replace(anomaly, name=rename(anomaly.name)) for anomaly in verdict.anomalies),
+        unlisted=group_by_name((rename(name), index) for name, index in list_unlisted(verdict)),
         certificate={},
         kinds=(*verdict.kinds, CONFLICTING_UPDATES),
     )

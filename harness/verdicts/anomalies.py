@@ -10,7 +10,15 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.harness.verdicts.result import Finding, Result
-from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Answer, Symptom, Verdict, flatten_verdicts
+from splitbrain.harness.verdicts.verdict import (
+    SEARCH_INCOMPLETE,
+    Anomaly,
+    AnomalyKind,
+    Answer,
+    Symptom,
+    Verdict,
+    flatten_verdicts,
+)
 
 _WORST_FIRST: Final[dict[Answer, int]] = {"invalid": 0, "unknown": 1, "valid": 2}
 
@@ -54,6 +62,21 @@ def count_anomalies(verdict: Verdict) -> int:
     """Return the total number of anomalies, which may exceed the number stored."""
     stored = sum(1 for _ in _list_stored(verdict))
     return max(stored, verdict.counts.get("anomalies", 0))
+
+
+def describe_count_limit(verdict: Verdict) -> str:
+    """Say why the history may have more anomalies than the verdict locates, as a clause; "" if it has all."""
+    if verdict.per_key:
+        return "the checker stops at the first violation of each key"
+    if _is_incomplete(verdict):
+        return "the checker did not locate every anomaly"
+    return ""
+
+
+def _is_incomplete(verdict: Verdict) -> bool:
+    located = len(verdict.anomalies) + sum(map(len, verdict.unlisted.values()))
+    has_unlocated = bool(verdict.anomalies) and count_anomalies(verdict) > located
+    return has_unlocated or bool(verdict.counts.get(SEARCH_INCOMPLETE))
 
 
 def find_kind(name: str, guarantee: str = "", verdicts: Iterable[Verdict] = ()) -> AnomalyKind:
@@ -167,9 +190,9 @@ def _count_kind(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) 
         count = max(verdict.counts[kind.counted], len(anomalies))
         at_least = False
     else:
-        count = len(anomalies)
+        count = len(anomalies) + len(verdict.unlisted.get(kind.name, ()))
         has_only_first_of_each_key = verdict.per_key and kind.witness != "other"
-        at_least = has_only_first_of_each_key or count_anomalies(verdict) != len(verdict.anomalies)
+        at_least = has_only_first_of_each_key or _is_incomplete(verdict)
     if verdict.counts.get(kind.lower_bound):
         at_least = True
 

@@ -115,7 +115,7 @@ def _describe_damage(verdict: Verdict) -> str:
     counts = verdict.counts
     if verdict.per_key:
         return f"{counts.get('anomalies', 1)} of {counts.get('keys', 1)} keys"
-    if not counts:
+    if "anomalies" not in counts:
         if verdict.anomalies:
             return format_count(len(verdict.anomalies), "anomaly", "anomalies")
         return "with another one"  # a session guarantee that would hold by itself

@@ -44,6 +44,10 @@ Witness = Literal["lost change", "missed change", "other"]
 
 CHECKER_FAILURES: Final = "checker_failures"
 """The name in `Verdict.counts` that is 1 if the checker raised an error, or its process failed."""
+SEARCH_INCOMPLETE: Final = "search_incomplete"
+"""The name in `Verdict.counts` that is 1 if the checker stopped looking for further anomalies."""
+NO_OPERATION: Final = -1
+"""The location of an anomaly that no operation shows, such as a crash."""
 MISSED_WRITES: Final = "missed_writes"
 """The name in `Verdict.counts` of the writes that reads missed, if that leaves open whether they were lost."""
 
@@ -147,6 +151,14 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
         """Its name with its signature. Anomalies of different runs are one finding if this is equal."""
         return name_finding(self.name, self.signature)
 
+    def locate(self, witness: Witness) -> int:
+        """Return the invocation index at which reports plot it, or NO_OPERATION. `witness` is that of its kind."""
+        if not self.ops:
+            return NO_OPERATION
+        if witness == "lost change" or self.culprit is None:
+            return self.ops[0]  # the lost change itself, not the read that lacks it
+        return self.culprit
+
 
 def name_finding(name: str, signature: str) -> str:
     """Join the name of an anomaly and its signature, as in "server-exit: panic: the log is empty"."""
@@ -217,7 +229,8 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
         checker: Its registered name.
         answer: "valid", "invalid", or "unknown" if the checker could not decide.
         summary: One sentence for a person.
-        anomalies: Worst first, at most 100; `counts["anomalies"]` has the true number.
+        anomalies: Examples, worst first, at most 100; `counts["anomalies"]` has the true number.
+        unlisted: The other anomalies, by name. Each is the index of the invocation that shows it, or -1 if none does.
         counts: Named whole numbers (ops checked, keys decided, ...).
         measures: Named real numbers, units in the name (`unavailable_s_max`).
         reason: For "unknown": why, and how much was decided.
@@ -261,6 +274,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     undecided_keys: tuple[Any, ...] = ()
     kinds: tuple[AnomalyKind, ...] = ()
     symptoms: tuple[Symptom, ...] = ()
+    unlisted: dict[str, tuple[int, ...]] = msgspec.field(default_factory=dict)
 
 
 def pick_worst_answer(answers: Iterable[Answer]) -> Answer:
@@ -287,7 +301,7 @@ def answers_by_guarantee(verdicts: Iterable[Verdict]) -> dict[str, Answer]:
 def withdraw_answer(verdict: Verdict, reason: str) -> Verdict:
     """Withdraw the answer of a verdict, for all of its guarantees."""
     guarantees: dict[str, Answer] = dict.fromkeys(verdict.guarantees, "unknown")
-    return msgspec.structs.replace(verdict, answer="unknown", reason=reason, guarantees=guarantees)
+    return msgspec.structs.replace(verdict, answer="unknown", reason=reason, guarantees=guarantees, unlisted={})
 
 
 Outcome = Literal["valid", "violation", "inconclusive", "untested", "infrastructure", "harness"]

@@ -15,7 +15,7 @@ from typing import Final
 from splitbrain.harness.base import plugin_files
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history.circumstances import PHASES
-from splitbrain.harness.verdicts.anomalies import count_anomalies, list_anomalies, sort_worst_first
+from splitbrain.harness.verdicts.anomalies import list_anomalies, merge_symptoms, sort_worst_first
 from splitbrain.harness.verdicts.result import FaultEvidence, Result
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.structure import AnomalyGroup
@@ -104,7 +104,7 @@ def _render_anomalies(result: Result, story: Story | None) -> Iterator[str]:
         key = "" if anomaly.key is None else f" key {escape_markdown(format_name(anomaly.key))}:"
         lines.append(f"{numbered.number}. **{guarantee}**{key} {_clean(anomaly.sentence, 2000)}")
     yield "\n".join(lines)
-    omitted = sum(count_anomalies(verdict) for verdict in result.verdicts) - len(numbered_anomalies)
+    omitted = sum(finding.count for finding in merge_symptoms(result)) - len(numbered_anomalies)
     if omitted > 0:
         yield f"and {format_count(omitted, 'more anomaly', 'more anomalies')}"
 

@@ -25,7 +25,6 @@ MARGIN: Final = 2.0
 FINEST_MS: Final = 1.0
 """Smaller offsets are drawn as zero."""
 ROWS_MAX: Final = 100
-POINTS_MAX: Final = 5_000
 
 
 @dataclass(frozen=True)
@@ -51,7 +50,7 @@ def plot_clocks(history: History, duration_ns: int) -> tuple[ClockRow, ...]:
     full_scale = _magnitude(max(largest_ms, FINEST_MS * 10))
     rows = []
     for node, samples in sorted(by_node.items())[:ROWS_MAX]:
-        points = _format_points(samples[:POINTS_MAX], duration_ns, full_scale)
+        points = _format_points(samples, duration_ns, full_scale)
         rows.append(ClockRow(node=sanitize(node, NAME_LIMIT), range=_format_range(samples), points=points))
     return tuple(rows)
 

@@ -331,7 +331,6 @@ def _find_line_middle(line: int | None) -> int:
 
 DENSITY_HEIGHT: Final = 28
 BAR_HEIGHT_MIN: Final = 5
-SHADED_FAULTS_MAX: Final = 200
 
 
 def draw_density(density: Sequence[int], faults: Sequence[FaultEvidence], end_ns: int) -> Markup:
@@ -343,7 +342,7 @@ def draw_density(density: Sequence[int], faults: Sequence[FaultEvidence], end_ns
     if not density or end_ns <= 0:
         return Markup("")
     shading = ""
-    for fault in faults[:SHADED_FAULTS_MAX]:
+    for fault in faults:
         left = 100 * fault.start_ns / end_ns
         right = 100 * min(fault.stop_ns or end_ns, end_ns) / end_ns
         shading += f"M{left:.2f} 0H{right:.2f}V{DENSITY_HEIGHT}H{left:.2f}z"

@@ -28,7 +28,7 @@ from splitbrain.reports.html.drawings import SIGNS, draw_cycle, draw_density, dr
 from splitbrain.reports.html.messages import NetworkMessage
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import bundle_scripts, content_policy, embed_json, load_template, read_assets
-from splitbrain.reports.html.timeline_data import ANOMALIES_MAX, FAULTS_MAX, TimelineData, build_timeline_data
+from splitbrain.reports.html.timeline_data import ANOMALIES_MAX, TimelineData, build_timeline_data
 from splitbrain.reports.levels import BOXES
 from splitbrain.reports.rows import find_rows, list_dependencies
 from splitbrain.reports.story import Story
@@ -74,6 +74,8 @@ SCRIPTS: Final = (
 """In the order in which they are joined into one script."""
 EXAMPLES_MAX: Final = 5
 """How many anomalies of each group are written out."""
+FAULTS_MAX: Final = 500
+"""How many faults the table lists. The plots have all."""
 GROUP_KEYS_MAX: Final = 4
 CYCLE_KEYS_MAX: Final = 3
 FAULT_KINDS_MAX: Final = 4
@@ -353,6 +355,7 @@ def _describe_findings(content: Content, numbered_anomalies: Sequence[NumberedAn
             undecided.append((_format_title(sanitize(verdict.checker, NAME_LIMIT)), summarize_verdict(verdict)))
     return {
         "anomalies_total": sum(group.count for group in story.groups),
+        "is_lower_bound": any(group.at_least for group in story.groups),
         "groups": [_describe_group(group, numbered_anomalies, content) for group in story.groups],
         "tested": [(_format_title(check.checker), check.summary) for check in story.tested],
         "undecided": undecided,
@@ -390,7 +393,7 @@ def _describe_group(
         "count": group.count,
         "at_least": group.at_least,
         "text": f"{group.phrase}, {group.cause}" if group.cause else group.phrase,
-        "note": " · ".join(filter(None, (guarantee, keys, group.more))),
+        "note": " · ".join(filter(None, (guarantee, keys, group.more, group.limit))),
         "density": draw_density(group.density, content.result.faults, content.result.duration_ns),
         "parts": [
             {"count": part.count, "text": part.text, "time": _format_interval(part.start_ns, part.stop_ns)}

@@ -28,7 +28,7 @@ from splitbrain.reports.summary import format_fault_name
 from splitbrain.reports.text import LABEL_LIMIT, NAME_LIMIT, NOTE_LIMIT, PARAGRAPH_LIMIT, sanitize
 
 ANOMALIES_MAX: Final = 100
-FAULTS_MAX: Final = 500
+"""How many anomalies get their sentence and all their operations. The others are marked by one operation."""
 MARKED_OPS_MAX: Final = 200
 """How many operations of each anomaly are marked."""
 _LOG_KINDS: Final = ("", "event", "error", "fault")
@@ -58,6 +58,15 @@ class MarkedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tru
     finding: int | None = None
 
 
+class FurtherAnomalies(msgspec.Struct, frozen=True, kw_only=True):
+    """The anomalies of one kind beyond the examples. `ops` has one invocation index for each."""
+
+    name: str
+    guarantee: str
+    sentence: str
+    ops: tuple[int, ...]
+
+
 def build_timeline_data(
     result: Result,
     story: Story,
@@ -69,9 +78,12 @@ def build_timeline_data(
     """Pack a run for the timeline. The last three arguments are as in `Content`."""
     numbered_anomalies = list_anomalies(result)
     anomalies = list_examples(story, numbered_anomalies[:ANOMALIES_MAX])
-    faults = result.faults[:FAULTS_MAX]
+    further = list_further_anomalies(story, anomalies)
+    faults = result.faults
     blobs = Blobs()
-    facts = pack_operations(blobs, history, marked=[index for anomaly in anomalies for index in anomaly.ops])
+    marked = [index for anomaly in anomalies for index in anomaly.ops]
+    marked += [index for kind in further for index in kind.ops]
+    facts = pack_operations(blobs, history, marked)
 
     broken_keys = [numbered.anomaly.key for numbered in numbered_anomalies if numbered.verdict.answer == "invalid"]
     is_inconclusive = any(verdict.answer == "unknown" for verdict in result.verdicts)
@@ -87,7 +99,22 @@ def build_timeline_data(
     facts["began_ms"] = None if wall_ns is None else wall_ns / 1e6
     facts["faults"] = [_describe_fault(fault, lines_by_fault.get(fault.fault, ())) for fault in faults]
     facts["anomalies"] = msgspec.to_builtins(anomalies)
+    facts["further"] = msgspec.to_builtins(further)
     return TimelineData(facts=facts, columns=blobs.text)
+
+
+def list_further_anomalies(story: Story, examples: Sequence[MarkedAnomaly]) -> list[FurtherAnomalies]:
+    """Return the operations that the story counts as anomalies, and that are not the culprit of such an example."""
+    culprits = {(example.name, example.culprit) for example in examples}
+    return [
+        FurtherAnomalies(
+            name=sanitize(group.name, NAME_LIMIT),
+            guarantee=sanitize(group.guarantee, NAME_LIMIT),
+            sentence=f"{group.headline}.",
+            ops=tuple(index for index in group.ops if (group.name, index) not in culprits),
+        )
+        for group in story.groups
+    ]
 
 
 def list_examples(story: Story, numbered_anomalies: Sequence[NumberedAnomaly]) -> list[MarkedAnomaly]:

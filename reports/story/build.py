@@ -77,7 +77,6 @@ class StorySources:
     Attributes:
         history: None if it cannot be read.
         events: The events in the nodes' logs, by time.
-        lost_writes: The invocation indices of all lost writes, if the checker's certificate lists them.
         tried: What experiments showed about the cause, as sentences.
         needed_faults: The ids of the faults that were enough to repeat the failure; None if it was not repeated.
         slow_stops: The stops that ended with a kill.
@@ -86,7 +85,6 @@ class StorySources:
 
     history: History | None = None
     events: Sequence[LogEvent] = ()
-    lost_writes: Sequence[int] = ()
     tried: Sequence[str] = ()
     needed_faults: Sequence[str] | None = None
     slow_stops: Sequence[Overrun] = ()
@@ -105,7 +103,7 @@ def build_story(result: Result, sources: StorySources) -> Story:
         operations = history.operations
         result = replace(result, faults=backdate_fault_ends(result.faults, history.fault_events))
     nodes = _build_node_rows(result, sources)
-    groups = group_anomalies(result, operations, nodes, sources.lost_writes)
+    groups = group_anomalies(result, operations, nodes)
     if not groups:
         return Story(
             headline=_make_headline_without_finding(result),
@@ -129,7 +127,7 @@ def build_story(result: Result, sources: StorySources) -> Story:
         story = Story(headline=groups[0].headline, summary=summary, nodes=tuple(nodes.values()))
     else:
         if worst_kind.witness == "missed change":
-            groups[0] = with_counterexample(groups[0], example.decisive, history.operations, nodes, result)
+            groups[0] = with_counterexample(groups[0], example.decisive, nodes)
         relations = _relate(example, result, sources, history, nodes)
         smallest = explain_example(relations, worst_kind, groups[0].keys, history.operations, sources.find_deviations)
         if smallest.example is not example:
@@ -187,10 +185,10 @@ def _list_forced_kills(result: Result, sources: StorySources) -> tuple[str, ...]
 
 def _with_covered_writes(group: AnomalyGroup, sources: StorySources) -> AnomalyGroup:
     """Add to a group of lost writes how many more a node deleted, which no read could notice."""
-    if not sources.lost_writes or sources.history is None:
+    if group.limit or sources.history is None:
         return group
     deleted = find_deleted_changes(sources.history.operations, sources.events)
-    covered = deleted.difference(sources.lost_writes)
+    covered = deleted.difference(group.ops)
     if not covered:
         return group
     return replace(group, more=f"another {format_number(len(covered))} were deleted, but later writes cover them")
@@ -252,8 +250,7 @@ def _choose_example(
     candidates = list(symptom_examples.get(group.name, ()))
     kind = _find_group_kind(result, group)
     if kind.is_lost_write and has_total_order:
-        lost_writes = {*sources.lost_writes, *group.ops}
-        missing_since = partial(_find_loss_ns, lost_writes=lost_writes, events=sources.events)
+        missing_since = partial(_find_loss_ns, lost_writes=set(group.ops), events=sources.events)
         candidates += find_missed_writes(history, keys, missing_since)
     elif kind.witness == "missed change" and breaks_linearizability and has_total_order:
         candidates += find_missed_writes(history, keys, missing_since=lambda _: 0)

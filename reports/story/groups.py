@@ -15,19 +15,18 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.operations import Interner
-from splitbrain.harness.verdicts.anomalies import count_findings, find_kind, list_anomalies
+from splitbrain.harness.verdicts.anomalies import count_findings, describe_count_limit, list_anomalies
 from splitbrain.harness.verdicts.result import Finding, Result
-from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind
+from splitbrain.harness.verdicts.verdict import NO_OPERATION, AnomalyKind
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.story.calls import ClientCall, read_call
 from splitbrain.reports.story.kinds import with_count
 from splitbrain.reports.story.nodes import fault_at, role_at
 from splitbrain.reports.story.structure import AnomalyGroup, GroupPart, NodeRow
 
-OPS_MAX: Final = 100
-"""A verdict keeps no more anomalies than this."""
 PARTS_MAX: Final = 20
 DENSITY_BINS: Final = 100
 CAUSES: Final = {"cut off": "was cut off", "replaced": "had been replaced"}
@@ -49,22 +48,18 @@ class _Circumstance(NamedTuple):
     leads: bool = False
 
 
-def group_anomalies(
-    result: Result, operations: Operations | None, nodes: Mapping[str, NodeRow], lost_writes: Sequence[int]
-) -> list[AnomalyGroup]:
+def group_anomalies(result: Result, operations: Operations | None, nodes: Mapping[str, NodeRow]) -> list[AnomalyGroup]:
     """Return one group for each finding of a result, in the same order.
 
     Args:
         operations: None if the history cannot be read. The groups then have no parts.
         nodes: The rows of the nodes, by name.
-        lost_writes: The invocation indices of all lost writes, of which the verdict keeps only OPS_MAX.
     """
     groups = []
     for finding in result.findings or count_findings(result):
         group = _make_group(finding, result)
         if operations is not None:
-            decisive = lost_writes if finding.kind.is_lost_write and lost_writes else group.ops
-            group = with_parts(group, finding.kind, operations, decisive, nodes, result.duration_ns)
+            group = with_parts(group, finding.kind, operations, nodes, result.duration_ns)
         groups.append(group)
     return groups
 
@@ -72,27 +67,25 @@ def group_anomalies(
 def _make_group(finding: Finding, result: Result) -> AnomalyGroup:
     """Collect the keys and operations of the anomalies that the finding's checker has stored."""
     kind = finding.kind
-    anomalies = [
-        numbered.anomaly
+    listed = [
+        numbered
         for numbered in list_anomalies(result)
         if numbered.anomaly.name == kind.name and numbered.verdict.checker == finding.checker
     ]
+    anomalies = [numbered.anomaly for numbered in listed]
+    indices = [anomaly.locate(kind.witness) for anomaly in anomalies]
+    if listed:
+        indices += listed[0].verdict.unlisted.get(kind.name, ())
     group = AnomalyGroup(
         name=kind.name,
         guarantee=anomalies[0].guarantee if anomalies else "",
         checker=finding.checker,
         promises=finding.guarantees,
         keys=_list_distinct_keys(anomaly.key for anomaly in anomalies),
-        ops=tuple(_find_decisive_index(anomaly, kind) for anomaly in anomalies[:OPS_MAX] if anomaly.ops),
+        ops=tuple(index for index in indices if index != NO_OPERATION),
+        limit=describe_count_limit(listed[0].verdict) if listed else "",
     )
     return with_count(group, kind, finding.count, total=finding.out_of, at_least=finding.at_least)
-
-
-def _find_decisive_index(anomaly: Anomaly, kind: AnomalyKind) -> int:
-    """Of a lost change, the change itself is decisive, and not the read that lacks it."""
-    if kind.witness == "lost change" or anomaly.culprit is None:
-        return anomaly.ops[0]
-    return anomaly.culprit
 
 
 def _list_distinct_keys(keys: Iterable[Any]) -> tuple[Any, ...]:
@@ -104,20 +97,19 @@ def with_parts(
     group: AnomalyGroup,
     kind: AnomalyKind,
     operations: Operations,
-    decisive: Sequence[int],
     nodes: Mapping[str, NodeRow],
     end_ns: int,
 ) -> AnomalyGroup:
     """Return the group split by circumstance, with its common cause and its histogram over time.
 
     Args:
-        decisive: The invocation indices of all known decisive operations.
         nodes: The rows of the nodes, by name.
         end_ns: The end of the run.
     """
-    rows = {int(operations.invoke[row]): row for row in find_rows(operations, decisive)}
+    rows = {int(operations.invoke[row]): row for row in find_rows(operations, group.ops)}
     by_circumstance: dict[_Circumstance, list[ClientCall]] = {}
-    for index in decisive:
+    for index in group.ops:
+        checkpoint()
         if index in rows:
             call = read_call(operations, rows[index])
             by_circumstance.setdefault(_find_circumstance(call, nodes.get(call.node)), []).append(call)
@@ -138,20 +130,15 @@ def with_parts(
     )
 
 
-def with_counterexample(
-    group: AnomalyGroup, call: ClientCall, operations: Operations, nodes: Mapping[str, NodeRow], result: Result
-) -> AnomalyGroup:
-    """Add the story's decisive `call` to the group if it does not share the group's cause.
+def with_counterexample(group: AnomalyGroup, call: ClientCall, nodes: Mapping[str, NodeRow]) -> AnomalyGroup:
+    """Drop the group's cause if the story's decisive `call` does not share it.
 
     A checker may name only one anomaly per key, and the story may tell another. Without this, the report would claim a
     cause for all anomalies that its own example contradicts.
     """
     if not group.cause or _find_circumstance(call, nodes.get(call.node)).condition in CAUSES:
         return group
-    kind = find_kind(group.name, group.guarantee, result.verdicts)
-    larger = with_count(group, kind, group.count + 1, at_least=True)
-    larger = msgspec.structs.replace(larger, ops=(*group.ops, call.index))
-    return with_parts(larger, kind, operations, larger.ops, nodes, result.duration_ns)
+    return msgspec.structs.replace(group, cause="")
 
 
 def _is_known_in_full(group: AnomalyGroup, kind: AnomalyKind, known_count: int) -> bool:
@@ -160,7 +147,7 @@ def _is_known_in_full(group: AnomalyGroup, kind: AnomalyKind, known_count: int) 
         return False
     if kind.is_lost_write:
         return True  # even if there are "at least" so many, these are all that are known
-    if kind.witness == "missed change" and known_count < OPS_MAX:
+    if kind.witness == "missed change":
         return True  # they are counted once per key, and the cause describes those; see `with_counterexample`
     return not group.at_least
 

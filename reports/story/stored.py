@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -100,7 +99,6 @@ def read_run_contents(
     sources = StorySources(
         history=history,
         events=events,
-        lost_writes=_read_lost_writes(run, result),
         tried=(*experiments.sentences, instruments) if instruments else experiments.sentences,
         needed_faults=experiments.faults,
         slow_stops=() if servers is None else servers.find_overruns("stop"),
@@ -152,19 +150,3 @@ def read_experiments(run: Run) -> ExperimentResults:
         return msgspec.json.decode(run.read_optional(EXPERIMENTS_FILE), type=ExperimentResults)
     except msgspec.MsgspecError:
         return ExperimentResults()
-
-
-class _DurabilityCertificate(msgspec.Struct):
-    """The one field of the durability checker's certificate that reports need."""
-
-    lost: list[int] = []
-
-
-def _read_lost_writes(run: Run, result: Result) -> list[int]:
-    """Return the invocation indices of all lost writes. The verdict lists only a hundred."""
-    for verdict in result.verdicts:
-        if verdict.guarantees.get("durability") == "invalid":
-            with suppress(msgspec.MsgspecError, SplitbrainError):
-                content = run.read_optional(f"certificates/{verdict.checker}.json")
-                return msgspec.json.decode(content, type=_DurabilityCertificate).lost
-    return []

@@ -244,7 +244,8 @@ class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True
         guarantee: the promise that they break.
         checker: the checker that found them.
         count: how many there are.
-        at_least: whether there may be more, since verdicts keep a hundred anomalies each.
+        at_least: whether there may be more.
+        limit: why the history may have more than the checker located, as a clause; "" if it located all.
         headline: the headline of a run whose worst finding this is: "Acknowledged writes were lost".
         text: a summary: "856 of 2,923 acknowledged writes are gone".
         phrase: the words of the summary after the count.
@@ -253,7 +254,7 @@ class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True
         more: what else is known: "another 825 were deleted, but later writes cover them".
         keys: the objects concerned, as far as they are known.
         parts: the same anomalies by circumstance; their counts add up to the number that is known in detail.
-        ops: the decisive operation of each stored anomaly: examples to step through.
+        ops: the decisive operation of each anomaly, the verdict's examples first.
         density: how many of the operations that are known in detail happened in each hundredth of the run.
     """
 
@@ -266,6 +267,7 @@ class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True
     phrase: str = ""
     promises: tuple[str, ...] = ()
     at_least: bool = False
+    limit: str = ""
     cause: str = ""
     more: str = ""
     keys: tuple[Any, ...] = ()

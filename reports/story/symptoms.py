@@ -18,7 +18,7 @@ from splitbrain.harness.verdicts.verdict import Anomaly, Symptom, SymptomCase
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.story.calls import ClientCall, format_call_value, read_call
 from splitbrain.reports.story.examples import AnomalyExample, describe_delay, sort_calls
-from splitbrain.reports.story.groups import OPS_MAX, with_parts
+from splitbrain.reports.story.groups import with_parts
 from splitbrain.reports.story.kinds import with_count
 from splitbrain.reports.story.structure import AnomalyGroup, NodeRow
 from splitbrain.reports.text import SENTENCE_LIMIT, format_key, format_name, sanitize
@@ -68,8 +68,8 @@ def _with_examples(
     """Return the group with the keys, the operations and the parts of these examples."""
     decisive = [(example.missed or example.decisive).index for example in examples]
     keys = tuple(dict.fromkeys(key for example in examples for key in example.keys))
-    group = replace(group, keys=keys or group.keys, ops=tuple(decisive[:OPS_MAX]))
-    return with_parts(group, finding.kind, operations, decisive, nodes, end_ns)
+    group = replace(group, keys=keys or group.keys, ops=tuple(decisive))
+    return with_parts(group, finding.kind, operations, nodes, end_ns)
 
 
 def _list_examples(operations: Operations, symptom: Symptom, anomalies: Sequence[Anomaly]) -> Iterator[AnomalyExample]:

@@ -189,7 +189,7 @@ def _select_by_latency(run: LoadedRun, text: str) -> Mask:
 def _select_by_anomaly(run: LoadedRun, choice: str) -> Mask:
     """Select by the number of an anomaly, or by a part of its name or its guarantee. "" selects all."""
     mask = np.zeros(len(run.operations), dtype=bool)
-    for number, example in enumerate(run.examples, 1):
+    for number, example in enumerate([*run.examples, *run.further], 1):
         has_number = choice == str(number)
         has_word = not choice.isdecimal() and choice in f"{example.name} {example.guarantee}"
         if has_number or has_word:

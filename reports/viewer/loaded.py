@@ -13,7 +13,7 @@ from splitbrain.harness.history.operations import pair
 from splitbrain.harness.verdicts.anomalies import list_anomalies
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.html.operations import encode_errors, format_values, measure_times
-from splitbrain.reports.html.timeline_data import MarkedAnomaly, list_examples
+from splitbrain.reports.html.timeline_data import MarkedAnomaly, list_examples, list_further_anomalies
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.logs import TimedLogLine
@@ -37,7 +37,9 @@ class LoadedRun:
         start_ns, stop_ns, took_ns: int64, one for each operation, rounded to microseconds as on the page. One without
             an answer lasts to the end of the run, and its `took_ns` is negative.
         error, errors: A code for each operation, and the texts that the codes stand for.
-        example_of: The first anomaly that each row is part of.
+        example_of: The first example that each row is part of.
+        further: For each kind of anomaly, the rows of those that are not among the examples.
+        anomaly_rows: The rows of all anomalies.
     """
 
     def __init__(
@@ -54,7 +56,13 @@ class LoadedRun:
         self.end_ns = max(result.duration_ns, int((self.start_ns + self.took_ns).max(initial=1)))
         self.stop_ns = np.where(self.took_ns < 0, self.end_ns, self.start_ns + self.took_ns)
         self.error, self.errors = encode_errors(self.operations, np.arange(len(self.operations)))
-        self.examples = [self._locate(anomaly) for anomaly in list_examples(story, list_anomalies(result))]
+        examples = list_examples(story, list_anomalies(result))
+        self.examples = [self._locate(anomaly) for anomaly in examples]
+        self.further = [
+            LoadedAnomaly(kind.name, kind.guarantee, kind.sentence, find_rows(self.operations, kind.ops), culprit=None)
+            for kind in list_further_anomalies(story, examples)
+        ]
+        self.anomaly_rows = [row for anomaly in (*self.examples, *self.further) for row in anomaly.rows]
         self.example_of = {row: example for example in reversed(self.examples) for row in example.rows}
 
     @cached_property

@@ -124,7 +124,7 @@ def _draw_cells(run: LoadedRun, axis: Axis, rows: NDArray[np.int64], selected: i
     right = _find_columns(axis, run.stop_ns[rows])
     status = run.operations.status[rows]
     # One mask over `rows` for each of CELLS.
-    layers = [status == OK, status == FAIL, status == INFO, np.isin(rows, list(run.example_of)), rows == selected]
+    layers = [status == OK, status == FAIL, status == INFO, np.isin(rows, run.anomaly_rows), rows == selected]
     cells = [(" ", "")] * axis.width
     for (sign, style, _), layer in zip(CELLS, layers, strict=True):
         # Count +1 where an operation begins and -1 after its end: the running sum is positive in every covered cell.

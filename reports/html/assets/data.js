@@ -200,10 +200,15 @@ function findLongOperations(model) {
   model.long = long;
 }
 
-/** Gives each anomaly its number, its rows and its decisive row. model.anomalyOf maps rows back to anomalies. */
+/**
+ * Sets model.allAnomalies: the examples in model.anomalies, followed by all others. Each gets its number, its rows and
+ * its decisive row. model.anomalyOf maps rows back to anomalies.
+ */
 function indexAnomalies(model) {
+  const further = model.further.flatMap((kind) => kind.ops.map((index) => ({ ...kind, ops: [index], culprit: index })));
+  model.allAnomalies = [...model.anomalies, ...further];
   model.anomalyOf = new Map();
-  for (const [position, anomaly] of model.anomalies.entries()) {
+  for (const [position, anomaly] of model.allAnomalies.entries()) {
     anomaly.number = position + 1;
     anomaly.rows = anomaly.ops.map((index) => findRow(model, index)).filter((row) => row >= 0);
     if (anomaly.culprit === null) anomaly.row = anomaly.rows[0] ?? -1;

@@ -223,8 +223,8 @@ function renderOverview(state) {
   }
   drawActivity(state, ctx);
   ctx.fillStyle = palette.bad;
-  for (const anomaly of model.anomalies) {
-    if (anomaly.row >= 0) ctx.fillRect(toX(model.start[anomaly.row]) - 1, 0, 2, OVERVIEW);
+  for (const anomaly of model.allAnomalies) {
+    if (anomaly.row >= 0) ctx.fillRect(toX(model.start[anomaly.row]) - 1, 0, 2, OVERVIEW / 3);
   }
   return canvas;
 }

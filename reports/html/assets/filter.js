@@ -125,7 +125,7 @@ function byAnomaly(model, wanted) {
     if (/^\d+$/.test(part)) return String(anomaly.number) === part;
     return `${anomaly.name} ${anomaly.guarantee}`.includes(part);
   }
-  const anomalies = model.anomalies.filter((anomaly) => wanted.some((part) => names(part, anomaly)));
+  const anomalies = model.allAnomalies.filter((anomaly) => wanted.some((part) => names(part, anomaly)));
   const rows = new Set(anomalies.flatMap((anomaly) => anomaly.rows));
   return (row) => rows.has(row);
 }
@@ -156,7 +156,7 @@ function listSuggestions(model) {
       .slice(0, limit)
       .map((code) => ({ value: formatToken(prefix, texts.at(code)), label: countText(counts[code]) }));
   }
-  const anomalyNames = [...new Set(model.anomalies.map((anomaly) => anomaly.name))];
+  const anomalyNames = [...new Set(model.allAnomalies.map((anomaly) => anomaly.name))];
   return [
     ...listMostFrequent("f", model.f, model.fs, 10),
     ...listMostFrequent("err", model.error, model.errors, 10),
