@@ -142,6 +142,7 @@ def _disk_fault(
     return FaultKind(
         summary,
         needs=NEEDS,
+        family="disk",
         make=partial(BrokenDisk, breakage=breakage),
         holds=True,
         uses={f"disk {breakage}", TRACER} if breakage in TRACED else {f"disk {breakage}"},
@@ -198,6 +199,7 @@ DISK_LYING_FSYNC: Final = _disk_fault(
 DISK_FAILED_WRITE: Final = FaultKind(
     "make one write fail with EIO or ENOSPC",
     needs=NEEDS,
+    family="disk",
     make=partial(FailedCall, call="write"),
     holds=True,
     uses={TRACER},
@@ -211,6 +213,7 @@ DISK_FAILED_WRITE: Final = FaultKind(
 DISK_FAILED_SYNC: Final = FaultKind(
     "make one fsync fail with EIO or ENOSPC",
     needs=NEEDS,
+    family="disk",
     make=partial(FailedCall, call="sync"),
     holds=True,
     uses={TRACER},
@@ -224,6 +227,7 @@ DISK_FAILED_SYNC: Final = FaultKind(
 CORRUPT: Final = FaultKind(
     "truncate files or flip bits in them",
     needs=NEEDS,
+    family="disk",
     make=Corruption,
     holds=True,
     effect="kills",

@@ -31,7 +31,7 @@ from splitbrain.harness.interfaces.protocols import POWER_OFF, Cluster, RunsProg
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.randomness.streams import Random
-from splitbrain.harness.verdicts.fault_facts import Damage, Effect, FaultFacts, Verbs
+from splitbrain.harness.verdicts.fault_facts import Damage, Effect, Family, FaultFacts, Verbs
 
 Answer = TypeVar("Answer")
 Interface = TypeVar("Interface")
@@ -173,8 +173,8 @@ class FaultKind:
         timeout_s: How long it may take to inject or to lift, if it has a limit of its own; else 0.
         real_event: What it stands for in production, as a sentence.
         differs: Where the injected fault does more or less than that; "" if no difference is known.
-        effect, damage, voids_promises, loses_unsynced, noun, verbs: What the judge and the reports know of it; see
-            `FaultFacts`.
+        effect, damage, voids_promises, loses_unsynced, noun, verbs, family: What the judge and the reports know of it;
+            see `FaultFacts`.
 
     Raises:
         PlanError: One of these facts has a value that it cannot have.
@@ -199,6 +199,7 @@ class FaultKind:
     loses_unsynced: bool = False
     noun: str = ""
     verbs: Verbs | None = None
+    family: Family | None = None
     real_event: str = ""
     differs: str = ""
 
@@ -219,6 +220,7 @@ class FaultKind:
             loses_unsynced=self.loses_unsynced,
             noun=self.noun,
             verbs=self.verbs,
+            family=self.family,
         )
 
     def why_lacking(self, lacking: Mapping[str, str]) -> str:

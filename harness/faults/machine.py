@@ -133,6 +133,7 @@ def _prove_lifted(text: str, limits: Limits, name: str) -> Evidence:
 CPU: Final = FaultKind(
     "limit nodes to a share of a core",
     needs={"processes", "limits"},
+    family="resources",
     make=SlowCpu,
     slot="cpu",
     hits_programs=True,
@@ -142,6 +143,7 @@ CPU: Final = FaultKind(
 MEMORY: Final = FaultKind(
     "leave nodes little memory",
     needs={"processes", "limits"},
+    family="resources",
     make=LittleMemory,
     holds=True,
     hits_programs=True,

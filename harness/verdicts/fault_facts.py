@@ -26,6 +26,17 @@ FAULTS_FILE: Final = "faults.json"
 Effect = Literal[
     "cuts", "degrades", "kills", "restarts", "pauses", "shifts clocks", "fails over", "disturbs clients", "other"
 ]
+Family = Literal["partition", "network", "client", "crash", "pause", "clock", "disk", "resources", "other"]
+"""The faults that a timeline draws alike."""
+_FAMILIES: Final[Mapping[Effect, Family]] = {
+    "cuts": "partition",
+    "degrades": "network",
+    "disturbs clients": "client",
+    "kills": "crash",
+    "restarts": "crash",
+    "pauses": "pause",
+    "shifts clocks": "clock",
+}
 Damage = Literal["none", "while active", "while recovering", "until restarted", "permanent"]
 
 
@@ -68,6 +79,7 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
         loses_unsynced: Whether its nodes lose power, and with it all data that they have not synced.
         noun: What one such fault is called, such as "power failure". Its plural ends in "s". Empty for "NAME fault".
         verbs: What a story says about its nodes; null for the usual words of its effect.
+        family: How timelines draw it; null if that follows from its effect.
     """
 
     summary: str = ""
@@ -77,6 +89,11 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
     noun: str = ""
     verbs: Verbs | None = None
     voids_promises: bool = False
+    family: Family | None = None
+
+    def find_family(self) -> Family:
+        """Return the declared family, or else that of the effect."""
+        return self.family or _FAMILIES.get(self.effect, "other")
 
     @property
     def hits_network(self) -> bool:

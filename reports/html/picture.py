@@ -19,7 +19,6 @@ from splitbrain.harness.base.words import format_number
 from splitbrain.reports.html.svg import element, format_share, group, join_classes
 from splitbrain.reports.story.picture import (
     CLIENTS_MAX,
-    FAULTS_MAX,
     IN_ROW,
     NODES_MAX,
     Axis,
@@ -33,6 +32,7 @@ from splitbrain.reports.text import format_pause
 HEAD_ROW_PX: Final = 30
 NODE_ROW_PX: Final = 36
 CLIENT_ROW_PX: Final = 62
+FAULT_ROWS_MAX: Final = 4
 FAULT_ROW_PX: Final = 22
 FOOT_ROW_PX: Final = 20
 BAR_PX: Final = 18
@@ -241,7 +241,8 @@ def _draw_node(row: NodeRow, axis: Axis) -> Iterator[Markup]:
     yield _draw_top_border()
     for fault, fault_extent in _clip_faults(row, axis):
         if fault.condition not in IN_ROW:
-            yield _draw_rectangle(fault_extent, y=1, height=NODE_ROW_PX - 1, class_="cut")
+            pattern = f"url(#fault-{fault.family})"
+            yield _draw_rectangle(fault_extent, y=1, height=NODE_ROW_PX - 1, fill=pattern, class_="hit")
     for role in row.roles:
         if extent := _clip(axis, role.start_ns, role.stop_ns):
             height = 2 if role.state == "follower" else BAR_PX
@@ -271,7 +272,7 @@ def _select_faults(nodes: Sequence[NodeRow], axis: Axis) -> list[_DrawnFault]:
             if fault.condition not in IN_ROW:
                 drawn = by_id.setdefault(fault.fault, _DrawnFault(fault.condition, extent, nodes=[]))
                 drawn.nodes.append(row.service or row.node)
-    return list(by_id.values())[:FAULTS_MAX]
+    return list(by_id.values())[:FAULT_ROWS_MAX]
 
 
 def _draw_fault(fault: _DrawnFault) -> Iterator[Markup]:

@@ -154,6 +154,7 @@ def _describe_fault(fault: FaultEvidence, lines: Sequence[TimedLogLine]) -> dict
     return {
         "id": sanitize(fault.fault, NAME_LIMIT),
         "kind": sanitize(fault.kind, LABEL_LIMIT),
+        "family": fault.facts.find_family(),
         "name": format_fault_name(fault),
         "start": fault.start_ns / 1000,
         "stop": None if fault.stop_ns is None else fault.stop_ns / 1000,

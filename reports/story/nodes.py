@@ -92,11 +92,18 @@ def _find_fault_spans(node: str, faults: Sequence[FaultEvidence], upgrade: NodeU
     spans = []
     for fault in faults:
         if fault.proven and node in fault.nodes:
-            condition = find_condition(fault)
-            fault_id = sanitize(fault.fault, NAME_LIMIT)
-            spans.append(NodeFault(condition, start_ns=fault.start_ns, stop_ns=fault.stop_ns, fault=fault_id))
+            span = NodeFault(
+                condition=find_condition(fault),
+                start_ns=fault.start_ns,
+                stop_ns=fault.stop_ns,
+                fault=sanitize(fault.fault, NAME_LIMIT),
+                family=fault.facts.find_family(),
+            )
+            spans.append(span)
     if upgrade is not None and upgrade.stopping_ns is not None:
-        spans.append(NodeFault("off", start_ns=upgrade.stopping_ns, stop_ns=upgrade.started_ns, fault=UPGRADE))
+        spans.append(
+            NodeFault("off", start_ns=upgrade.stopping_ns, stop_ns=upgrade.started_ns, fault=UPGRADE, family="crash")
+        )
     return spans
 
 

@@ -1,10 +1,10 @@
 """Draws a story as text: its numbered moments, and a row for each node, client and fault involved.
 
-    time  1── 0.32 s ───2───── 2.8 s ──────3── 182 ms ──4─ 25 ms ──5─ 14 ms ─6
-    n2    ━ leader ━━━━━┅ still acts as leader ┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅── −324 ─────
-    p5                                     write 1543 ├┤     read: nothing ├──┤
-    n4    ──────────────━ leader ━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━
-    cut   ▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒
+    time       1── 0.32 s ───2───── 2.8 s ──────3── 182 ms ──4─ 25 ms ──5─ 14 ms ─6
+    n2         ━ leader ━━━━━┅ still acts as leader ┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅── −324 ─────
+    p5                                          write 1543 ├┤     read: nothing ├──┤
+    n4         ──────────────━ leader ━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━
+    partition  ▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒
 
 Intervals are drawn on a logarithmic scale, so the first row states the length of each.
 A history without times is drawn by the index of its events.
@@ -17,23 +17,22 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from math import log10
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, get_args
 
 import msgspec
 from rich.cells import cell_len
 from rich.text import Text
 
+from splitbrain.harness.verdicts.fault_facts import Family
 from splitbrain.reports.story.structure import NodeFault, NodeRow, Story, StoryOperation
 from splitbrain.reports.text import format_pause
 
-NAME_WIDTH_MAX: Final = 8
+NAME_WIDTH_MAX: Final = 12
 SERVICE_WIDTH_MAX: Final = 16
 NAME_PADDING: Final = 3
 """One blank before the name of a row, and two after it."""
 NODES_MAX: Final = 3
 CLIENTS_MAX: Final = 3
-RUN_NODES_MAX: Final = 5
-FAULTS_MAX: Final = 2
 IN_ROW: Final = ("off", "paused")
 """The conditions that are drawn in the node's own row."""
 LABEL_MAX: Final = 28
@@ -67,9 +66,13 @@ class Signs:
     failed: str = "╳"
     open: str = "▷"
     point: str = "│"
-    fault: str = "▒"
+    faults: str = "▒≈»×║∙≡+░"
+    """One for each `Family`, in its order."""
     minus: str = "−"
     ruler: str = "─"
+
+    def choose_fault(self, family: Family) -> str:
+        return self.faults[get_args(Family).index(family)]
 
 
 UNICODE: Final = Signs()
@@ -83,7 +86,7 @@ ASCII: Final = Signs(
     failed="x",
     open=">",
     point="|",
-    fault="#",
+    faults="#~>x|o%+*",
     minus="-",
     ruler="-",
 )
@@ -248,7 +251,7 @@ def draw_story(story: Story, width: int, signs: Signs = UNICODE) -> list[Text]:
 def draw_run(story: Story, end_ns: int, width: int, signs: Signs = UNICODE) -> list[Text]:
     """Draw the nodes' roles from 0 to `end_ns`, to scale, in lines of `width` cells; [] if no roles are known."""
     hit_nodes = [row for row in story.nodes if row.troubles]  # including nodes whose roles are unknown
-    nodes = [row for row in story.nodes if row.roles and (row.troubles or _has_led(row))][:RUN_NODES_MAX]
+    nodes = [row for row in story.nodes if row.roles and (row.troubles or _has_led(row))]
     if not nodes or end_ns <= 0:
         return []
     name_width = _fit_name_width(nodes, _list_fault_names(hit_nodes))
@@ -293,7 +296,7 @@ def _list_fault_names(nodes: Sequence[NodeRow]) -> list[str]:
 
 
 def _name_fault_row(fault: NodeFault) -> str:
-    return "cut" if fault.condition == "cut off" else fault.condition
+    return "partition" if fault.condition == "cut off" else fault.condition
 
 
 def _draw_ruler(story: Story, axis: Axis, signs: Signs, timed: bool) -> _TextRow:
@@ -338,7 +341,7 @@ def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _TextRow:
             line.fill(left, right, " ", "off")
             line.write_label(left, right, [fault.condition], "off")
         elif not row.roles:  # its row would be empty
-            line.fill(left, right, signs.fault, "fault")
+            line.fill(left, right, signs.choose_fault(fault.family), "fault")
             line.write_label(left, right, [f" {fault.condition} "], "fault")
     for mark in row.marks:
         if mark.form == "deleted" and first_ns <= mark.time_ns <= last_ns:
@@ -408,5 +411,5 @@ def _draw_faults(nodes: Sequence[NodeRow], axis: Axis, signs: Signs) -> list[_Te
                 left, right = columns
                 name = _name_fault_row(fault)
                 line = lines.setdefault(name, _TextRow(name, axis.width))
-                line.fill(left, right + 1, signs.fault, "fault")
-    return list(lines.values())[:FAULTS_MAX]
+                line.fill(left, right + 1, signs.choose_fault(fault.family), "fault")
+    return list(lines.values())

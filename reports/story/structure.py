@@ -17,6 +17,7 @@ from typing import Any, Literal
 
 import msgspec
 
+from splitbrain.harness.verdicts.fault_facts import Family
 from splitbrain.reports.text import format_json
 
 Form = Literal["fault", "lifted", "election", "step-down", "deletion", "snapshot", "restart", "upgrade", "operation"]
@@ -138,12 +139,14 @@ class NodeFault(msgspec.Struct, frozen=True, omit_defaults=True):
         condition: "cut off", "paused", "off" (killed, or without power), or the kind of any other fault.
         start_ns, stop_ns: stop is None when the fault was never lifted.
         fault: the id of the fault, or "upgrade".
+        family: decides how it is drawn.
     """
 
     condition: str
     start_ns: int
     stop_ns: int | None
     fault: str
+    family: Family = "other"
 
 
 class LogMark(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -35,8 +35,6 @@ const SHADES = [
   "line-strong",
   "surface",
   "sunken",
-  "fault",
-  "fault-ground",
   "fault-ink",
   "lead",
   "lead-ink",
@@ -46,7 +44,7 @@ const SHADES = [
 
 /**
  * Reads the theme's colours by name. `packed` has the same colours as pixels of an image (0xAABBGGRR), and `outcome`
- * those of the three outcomes. `indeterminate` and `cut` are hatched patterns.
+ * those of the three outcomes. `indeterminate` is a hatched pattern, and `families` has the look of each fault family.
  */
 function readPalette() {
   const style = getComputedStyle(document.documentElement);
@@ -61,8 +59,21 @@ function readPalette() {
   }
   palette.outcome = [palette.ok, palette.fail, palette.info];
   palette.indeterminate = hatch(palette.info, 0.9, 2.4);
-  palette.cut = hatch(palette.fault, 0.55, 1.2);
+  palette.families = {};
+  for (const path of document.querySelectorAll("[data-family]")) {
+    palette.families[path.dataset.family] = readFaultFamily(path);
+  }
   return palette;
+}
+
+/** Turns an SVG pattern of parts.html into a `pattern` for the nodes that a fault hits, and a `tint` for its band. */
+function readFaultFamily(path) {
+  const colour = path.getAttribute("stroke");
+  const tile = el("canvas", { width: 8, height: 8 });
+  const ctx = tile.getContext("2d");
+  ctx.strokeStyle = colour;
+  ctx.stroke(new Path2D(path.getAttribute("d")));
+  return { pattern: ctx.createPattern(tile, "repeat"), tint: `${colour}26` }; // 15 % opaque
 }
 
 /** A pattern of diagonal lines. */
@@ -215,9 +226,9 @@ function renderOverview(state) {
   ctx.scale(state.ratio, state.ratio);
   ctx.fillStyle = palette.sunken;
   ctx.fillRect(0, 0, plotWidth, OVERVIEW);
-  ctx.fillStyle = palette["fault-ground"];
   for (const fault of model.faults) {
     if (state.hidden.has(fault)) continue;
+    ctx.fillStyle = palette.families[fault.family].tint;
     const left = toX(fault.start);
     ctx.fillRect(left, 0, Math.max(1, toX(fault.stop ?? model.last) - left), OVERVIEW);
   }
@@ -331,7 +342,7 @@ function drawBands(state, ctx) {
   for (const fault of listVisibleFaults(state)) {
     const left = state.x(fault.start);
     const right = Math.max(left + 1, state.x(fault.stop ?? model.last));
-    ctx.fillStyle = palette["fault-ground"];
+    ctx.fillStyle = palette.families[fault.family].tint;
     ctx.fillRect(left, tops.faults, right - left, state.height);
     const textLeft = Math.max(left, gutter, previousRight);
     drawText(ctx, faultText(fault), textLeft + 4, tops.faults + FAULTS / 2, right - textLeft - 6, palette["fault-ink"]);

@@ -5,19 +5,19 @@ const BAR = 14; // the height of a leader's bar
 
 /** Draws one node: its roles, its faults and its log events, and below them its versions if it was to be upgraded. */
 function drawNode(state, ctx, node, top) {
-  const { palette, gutter, plotWidth, view, model, nodeHeight } = state;
+  const { palette, gutter, plotWidth, view, nodeHeight } = state;
   const middle = top + (node.versions ? NODE : nodeHeight) / 2;
   const isDown = (trouble) => ["off", "paused"].includes(trouble.condition);
   drawName(ctx, node.node, middle, palette.soft);
   ctx.fillStyle = palette.line;
   ctx.fillRect(gutter, top, plotWidth, 1);
   withClip(ctx, gutter, top, plotWidth, nodeHeight, () => {
-    // A cut is hatched behind the roles. The time when a node is down covers them.
+    // The pattern of a fault lies behind the roles. The time when a node is down covers them.
+    const hiddenIds = new Set([...state.hidden].map((fault) => fault.id));
     for (const trouble of node.troubles ?? []) {
       const [left, right] = findEdges(state, trouble);
-      const fault = model.faults.find((candidate) => candidate.id === trouble.fault);
-      if (right < left || isDown(trouble) || state.hidden.has(fault)) continue;
-      ctx.fillStyle = palette.cut;
+      if (right < left || hiddenIds.has(trouble.fault)) continue;
+      ctx.fillStyle = palette.families[trouble.family ?? "other"].pattern;
       ctx.fillRect(left, top + 1, right - left, nodeHeight - 1);
     }
     for (const role of node.roles ?? []) drawRole(state, ctx, role, middle);
@@ -70,7 +70,7 @@ function drawDowntime(state, ctx, trouble, middle) {
   const { palette, gutter } = state;
   const [left, right] = findEdges(state, trouble);
   if (right < left) return;
-  ctx.fillStyle = trouble.condition === "off" ? palette.surface : palette.cut;
+  ctx.fillStyle = palette.surface;
   ctx.fillRect(left, middle - BAR / 2, right - left, BAR);
   ctx.strokeStyle = palette.faint;
   ctx.lineWidth = 1;

@@ -364,15 +364,25 @@ function showLegend(state, counts) {
   const { model, actions } = state;
   const entries = [];
   const makeSwatch = (name) => el("i", { class: `swatch-${name}` });
+  function makeFaultSwatch(family) {
+    const canvas = el("canvas", { width: 18, height: 10 });
+    const ctx = canvas.getContext("2d");
+    const { tint, pattern } = state.palette.families[family];
+    for (const style of [tint, pattern]) {
+      ctx.fillStyle = style;
+      ctx.fillRect(0, 0, canvas.width, canvas.height);
+    }
+    return canvas;
+  }
   function addLabel(swatch, text) {
     entries.push(el("span", {}, makeSwatch(swatch), text));
   }
   function addSwitch(swatch, text, isOn, onclick) {
-    entries.push(el("button", { type: "button", "aria-pressed": String(isOn), onclick }, makeSwatch(swatch), text));
+    entries.push(el("button", { type: "button", "aria-pressed": String(isOn), onclick }, swatch, text));
   }
 
   for (const [outcome, count] of counts.entries()) {
-    addSwitch(SHORT[outcome], `${countText(count)} ${OUTCOMES[outcome]}`, state.outcomes[outcome], () => {
+    addSwitch(makeSwatch(SHORT[outcome]), `${countText(count)} ${OUTCOMES[outcome]}`, state.outcomes[outcome], () => {
       state.outcomes[outcome] = !state.outcomes[outcome];
       actions.applyFilter();
     });
@@ -381,15 +391,13 @@ function showLegend(state, counts) {
   for (const kind of listFaultKinds(model)) {
     const faults = model.faults.filter((fault) => fault.kind === kind);
     const isShown = faults.some((fault) => !state.hidden.has(fault));
-    addSwitch("fault", kind, isShown, () => {
+    addSwitch(makeFaultSwatch(faults[0].family), kind, isShown, () => {
       for (const fault of faults) actions.hideFault(fault, isShown);
       showLegend(state, counts);
     });
   }
   const roles = model.nodes.flatMap((node) => node.roles ?? []);
-  const troubles = model.nodes.flatMap((node) => node.troubles ?? []);
   if (roles.some((role) => role.state === "leader")) addLabel("leader", "leader, with its generation");
   if (roles.some((role) => role.state === "replaced")) addLabel("replaced", "acts as leader, but was replaced");
-  if (troubles.some((trouble) => trouble.condition === "cut off")) addLabel("cut", "cut off from the others");
   byId("legend").replaceChildren(...entries);
 }
