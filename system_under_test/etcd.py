@@ -215,7 +215,8 @@ class Etcd(sb.KeyValue, sb.Elastic):
     # A follower calls an election after one to two seconds of silence, and a split vote needs a second round.
     lifecycle = sb.Lifecycle(start_s=30, elect_s=4, recover_s=15, are_estimates=True)
     events = {
-        "elected": "became leader at term",
+        "elected": r"became leader at term (?P<generation>\d+)",
+        "following": r"became follower at term (?P<generation>\d+)",
         "deposed": "stepped down|lost leader",
         "restored": "applied snapshot",
     }

@@ -11,11 +11,11 @@ Limits: offsets are known only where they were measured; a strobing clock is sho
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from splitbrain.harness.history import History
+from splitbrain.harness.history.clock_readings import list_clock_readings
 from splitbrain.reports.text import NAME_LIMIT, sanitize
 
 WIDTH: Final = 1000.0
@@ -58,27 +58,11 @@ def plot_clocks(history: History, duration_ns: int) -> tuple[ClockRow, ...]:
 def _read_samples(history: History) -> dict[str, list[_ClockSample]]:
     """Return the measurements by node. A fault event has two for each node: one before it acted, and one after."""
     by_node: dict[str, list[_ClockSample]] = {}
-    invocation_ns: dict[str, int] = {}  # by function
-    for op in history.fault_events:
-        if op.time is None:
-            continue
-        if op.type == "invoke":
-            invocation_ns[op.f] = op.time
-            continue
-        offsets = op.value.get("clocks_ms") if isinstance(op.value, Mapping) else None
-        if not isinstance(offsets, Mapping):
-            continue
-        for node, pair in offsets.items():
-            if _is_pair(pair):
-                before_ms, after_ms = map(float, pair)
-                samples = by_node.setdefault(str(node), [])
-                samples.append(_ClockSample(invocation_ns.get(op.f, op.time), before_ms))
-                samples.append(_ClockSample(op.time, after_ms))
+    for reading in list_clock_readings(history.fault_events):
+        samples = by_node.setdefault(reading.node, [])
+        samples.append(_ClockSample(reading.begin_ns, reading.first_ms))
+        samples.append(_ClockSample(reading.end_ns, reading.last_ms))
     return by_node
-
-
-def _is_pair(pair: Any) -> bool:
-    return isinstance(pair, list) and len(pair) == 2 and all(isinstance(offset, int | float) for offset in pair)
 
 
 def _magnitude(offset_ms: float) -> float:

@@ -194,5 +194,5 @@ def _pack_logs(blobs: Blobs, logs: Sequence[TimedLogLine]) -> None:
     blobs.add("log.file", [codes[line.log.node, line.log.file] for line in logs])
     blobs.add("log.line", [line.log.line for line in logs], by_difference=True)
     blobs.add("log.kind", [_LOG_KINDS.index(line.kind) for line in logs])
-    blobs.add_texts("log.texts", [line.log.text for line in logs])
+    blobs.add_texts("log.texts", [line.log.marked_text for line in logs])
     blobs.add_texts("log.nodes", [sanitize(node, NAME_LIMIT) for node, _ in files])

@@ -304,7 +304,7 @@ def _tell_example(
         names=names,
         injected_ns=find_injections_ns(history.fault_events),
     )
-    moments = narrator.build_moments()
+    moments = tuple(map(_mark_ambiguous_time, narrator.build_moments()))
     links = build_links(example, names)
 
     if links:
@@ -329,6 +329,12 @@ def _tell_example(
         links=links,
         nodes=_fit_nodes_to_moments(relations.nodes.values(), moments),
     )
+
+
+def _mark_ambiguous_time(moment: Moment) -> Moment:
+    if moment.log is None or not moment.log.is_time_ambiguous:
+        return moment
+    return replace(moment, text=f"{moment.text} (Clock skew makes this time ambiguous.)")
 
 
 def _find_other_cause(result: Result, example: AnomalyExample) -> str:

@@ -18,18 +18,18 @@ A system without patterns gets COMMON_EVENTS, the words of well-known consensus 
 
 A line begins with its time: seconds since the start of the cluster (in the simulation) or since 1970, or a date. In a
 JSON line, the time and the message are taken from their usual fields. The run recorded both clocks when the history
-began (`log.jsonl`, event "history").
+began (`log.jsonl`, event "history"). `skew.py` corrects the times of a node whose clock a fault has changed.
 
-Limits: lines without a time are skipped. A wall clock is trusted, so the caller leaves out the logs of nodes whose
-clock was changed. At most BYTES_MAX of each file are read.
+Limits: lines without a time are skipped. At most BYTES_MAX of each file are read.
 """
 
 from __future__ import annotations
 
 import heapq
+import math
 import re
 from collections.abc import Container, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -39,6 +39,7 @@ import msgspec
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.op import Op, Version
 from splitbrain.harness.history.profile import INFERRED, list_sightings, read_shard_leaders
+from splitbrain.reports.story.skew import NO_SKEW, CorrectedTime, NodeClocks
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.text import LABEL_LIMIT, sanitize
 
@@ -82,10 +83,12 @@ class Origin:
     Attributes:
         clock_ns: the environment's clock, which stamps the logs of a simulation.
         wall_ns: nanoseconds since 1970.
+        collected_ns: how much later the logs had been collected, in real time.
     """
 
     clock_ns: int
     wall_ns: int
+    collected_ns: float = math.inf
 
 
 @dataclass(frozen=True)
@@ -111,6 +114,11 @@ class LogEvent:
     is_inferred: bool = False
     shard: int = 0
 
+    @property
+    def is_time_ambiguous(self) -> bool:
+        """Whether a skewed clock leaves several times for it."""
+        return self.log is not None and self.log.is_time_ambiguous
+
 
 @dataclass(frozen=True)
 class TimedLogLine:
@@ -130,8 +138,14 @@ class _RawLine(NamedTuple):
     text: str
     message: str
 
-    def to_log_line(self, text: str) -> LogLine:
-        return LogLine(node=self.node, file=self.file, line=self.number, text=sanitize(text, TEXT_MAX))
+    def to_log_line(self, text: str, time: CorrectedTime) -> LogLine:
+        return LogLine(
+            node=self.node,
+            file=self.file,
+            line=self.number,
+            text=sanitize(text, TEXT_MAX),
+            is_time_ambiguous=time.is_ambiguous,
+        )
 
 
 def read_origin(log: Path) -> Origin | None:
@@ -142,15 +156,18 @@ def read_origin(log: Path) -> Origin | None:
         lines = log.read_bytes().splitlines()
     except OSError:
         return None
+    origin = None
     for line in lines:
         try:
             event = msgspec.json.decode(line)
-            if event["event"] == "history":
-                wall_s = datetime.fromisoformat(event["at"]).timestamp()
-                return Origin(clock_ns=int(event["clock_ns"]), wall_ns=round(wall_s * 1e9))
+            wall_ns = round(datetime.fromisoformat(event["at"]).timestamp() * 1e9)
+            if origin is None and event["event"] == "history":
+                origin = Origin(clock_ns=int(event["clock_ns"]), wall_ns=wall_ns)
+            elif origin is not None and event.get("name") == "tear down":
+                return replace(origin, collected_ns=wall_ns - origin.wall_ns)
         except (msgspec.MsgspecError, KeyError, TypeError, ValueError):
             continue
-    return None
+    return origin
 
 
 def read_events(
@@ -158,7 +175,7 @@ def read_events(
     patterns: Mapping[str, str],
     origin: Origin | None,
     errors: Container[tuple[str, int]] = (),
-    skipped: Container[str] = (),
+    clocks: NodeClocks = NO_SKEW,
 ) -> list[LogEvent]:
     """Return the events in the logs of all nodes, by time.
 
@@ -167,25 +184,22 @@ def read_events(
         patterns: A regular expression for each kind of event.
         origin: If None, the logs cannot be placed beside the history, so nothing is read.
         errors: The (file, line number) of lines that are errors whatever the patterns say.
-        skipped: The nodes whose timestamps cannot be trusted.
+        clocks: Corrects the timestamps.
     """
     if origin is None:
         return []
     compiled = {kind: re.compile(pattern) for kind, pattern in patterns.items()}
     events: list[LogEvent] = []
-    for line in _scan_logs(folder, skipped):
+    for line, time in _scan_logs(folder, origin, clocks):
         matches = [(kind, match) for kind, pattern in compiled.items() if (match := pattern.search(line.message))]
         is_error = (line.file, line.number) in errors
         if not matches and not is_error:
             continue
-        time_ns = _parse_time_ns(line.text, origin)
-        if time_ns is None:
-            continue
-        log = line.to_log_line(_find_message(line.message))
+        log = line.to_log_line(_find_message(line.message), time)
         if is_error:
-            events.append(LogEvent(time_ns=time_ns, node=line.node, kind="error", log=log))
+            events.append(LogEvent(time_ns=time.time_ns, node=line.node, kind="error", log=log))
         for kind, match in matches:
-            events.append(_make_event(time_ns, kind, log, match.groupdict()))
+            events.append(_make_event(time.time_ns, kind, log, match.groupdict()))
     return sorted(events, key=lambda event: event.time_ns)
 
 
@@ -215,11 +229,11 @@ def find_seen_leaders(fault_events: Iterable[Op]) -> list[LogEvent]:
 
 
 def read_lines(
-    folder: Path, events: Iterable[LogEvent], origin: Origin | None, about_ns: int, skipped: Container[str] = ()
+    folder: Path, events: Iterable[LogEvent], origin: Origin | None, about_ns: int, clocks: NodeClocks = NO_SKEW
 ) -> list[TimedLogLine]:
     """Return the LINES_MAX log lines nearest to `about_ns`, by time, and mark the lines of `events`.
 
-    `folder`, `origin` and `skipped` are as for `read_events`.
+    `folder`, `origin` and `clocks` are as for `read_events`.
     """
     if origin is None:
         return []
@@ -228,34 +242,43 @@ def read_lines(
         if event.log is not None:
             kinds[event.log.file, event.log.line] = "error" if event.kind == "error" else "event"
     lines = []
-    for line in _scan_logs(folder, skipped):
-        time_ns = _parse_time_ns(line.text, origin)
-        if time_ns is not None:
-            kind = kinds.get((line.file, line.number), "")
-            lines.append(TimedLogLine(time_ns=time_ns, log=line.to_log_line(line.message), kind=kind))
+    for line, time in _scan_logs(folder, origin, clocks):
+        kind = kinds.get((line.file, line.number), "")
+        lines.append(TimedLogLine(time_ns=time.time_ns, log=line.to_log_line(line.message, time), kind=kind))
     nearest = heapq.nsmallest(LINES_MAX, lines, key=lambda line: abs(line.time_ns - about_ns))
     return sorted(nearest, key=lambda line: line.time_ns)
 
 
-def _scan_logs(folder: Path, skipped: Container[str]) -> Iterator[_RawLine]:
-    """Yield every line of every log. The run directory may be someone else's, so no link is followed."""
+def _scan_logs(folder: Path, origin: Origin, clocks: NodeClocks) -> Iterator[tuple[_RawLine, CorrectedTime]]:
+    """Yield every log line that has a time. The run directory may be someone else's, so no link is followed."""
     if not folder.is_dir() or folder.is_symlink():
         return
     for path in sorted(folder.glob("*/*")):
         checkpoint()
-        node = path.parent.name
-        if path.is_symlink() or path.parent.is_symlink() or not path.is_file() or node in skipped:
+        if path.is_symlink() or path.parent.is_symlink() or not path.is_file():
             continue
-        file = f"{node}/{path.name}"
-        size = 0
-        with path.open("rb") as lines:
-            for number, raw in enumerate(lines, 1):
-                size += len(raw)
-                if size > BYTES_MAX:
-                    break
-                text = raw.decode("utf-8", "replace").rstrip("\r\n")
-                message = _SECONDS.sub("", text, count=1).removeprefix(f"{node} ")
-                yield _RawLine(node, file, number, text, message)
+        lines = []
+        stamps_ns = []
+        for line in _read_file(path):
+            stamp_ns = _parse_time_ns(line.text, origin)
+            if stamp_ns is not None:
+                lines.append(line)
+                stamps_ns.append(stamp_ns)
+        yield from zip(lines, clocks.correct(path.parent.name, stamps_ns), strict=True)
+
+
+def _read_file(path: Path) -> Iterator[_RawLine]:
+    node = path.parent.name
+    file = f"{node}/{path.name}"
+    size = 0
+    with path.open("rb") as lines:
+        for number, raw in enumerate(lines, 1):
+            size += len(raw)
+            if size > BYTES_MAX:
+                break
+            text = raw.decode("utf-8", "replace").rstrip("\r\n")
+            message = _SECONDS.sub("", text, count=1).removeprefix(f"{node} ")
+            yield _RawLine(node, file, number, text, message)
 
 
 def _parse_fields(line: str) -> dict[str, Any]:

@@ -201,7 +201,10 @@ def _find_roles(events: Sequence[LogEvent], outages: Sequence[NodeFault], end_ns
             stop_ns = _find_end_of_leadership(outages, change.time_ns, stop_ns)
         start_ns = max(0, change.time_ns)
         if stop_ns > start_ns:
-            yield RoleSpan(state=state, start_ns=start_ns, stop_ns=stop_ns, generation=generation)
+            is_ambiguous = change.is_time_ambiguous or (next_change is not None and next_change.is_time_ambiguous)
+            yield RoleSpan(
+                state=state, start_ns=start_ns, stop_ns=stop_ns, generation=generation, is_time_ambiguous=is_ambiguous
+            )
 
 
 def _find_end_of_leadership(outages: Sequence[NodeFault], since_ns: int, until_ns: int) -> int:

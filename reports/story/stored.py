@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -29,6 +30,7 @@ from splitbrain.reports.story.logs import (
     read_origin,
 )
 from splitbrain.reports.story.shards import backdate_takeovers
+from splitbrain.reports.story.skew import NO_SKEW, NodeClocks, read_node_clocks
 
 EXPERIMENTS_FILE: Final = "tried.json"
 
@@ -55,18 +57,18 @@ class RunContents(NamedTuple):
         history_error: Why there is no history; "" if there is one.
         logs_folder: Holds a folder of logs for each node.
         origin: The clock readings at the start of the history; None if they are unknown.
-        skewed_nodes: The nodes whose clock was changed, so that their log timestamps cannot be trusted.
+        clocks: Corrects the timestamps in the logs.
     """
 
     sources: StorySources
     history_error: str
     logs_folder: Path
     origin: Origin | None
-    skewed_nodes: Collection[str]
+    clocks: NodeClocks
 
     def read_log_lines(self, about_ns: int) -> list[TimedLogLine]:
         """Return the servers' log lines by time. If there are too many, keep those nearest to `about_ns`."""
-        return read_lines(self.logs_folder, self.sources.events, self.origin, about_ns, self.skewed_nodes)
+        return read_lines(self.logs_folder, self.sources.events, self.origin, about_ns, self.clocks)
 
 
 def read_run_contents(
@@ -82,12 +84,17 @@ def read_run_contents(
     environment = environment_traits(result.plan.get("on"))
     # The clocks of remote machines were never compared with ours.
     origin = None if environment.is_remote else read_origin(run.path / "log.jsonl")
-    # The simulation stamps logs with its global clock, which no fault changes.
-    skewed_nodes = set[str]() if environment.is_simulated else _find_skewed_nodes(result)
-    logs_folder = run.path / "nodes"
-    events = read_events(logs_folder, patterns or COMMON_EVENTS, origin, _find_error_lines(result), skewed_nodes)
-
     history, history_error = _try_read_history(run.history_path)
+    clocks = NO_SKEW
+    # The simulation stamps logs with its global clock, which no fault changes.
+    if history is not None and origin is not None and not environment.is_simulated:
+        clocks = read_node_clocks(history, origin.collected_ns)
+    logs_folder = run.path / "nodes"
+    read_with = partial(read_events, logs_folder, patterns or COMMON_EVENTS, origin, _find_error_lines(result))
+    events = read_with(clocks)
+    if any(event.is_time_ambiguous for event in events):  # the other events help to place these
+        clocks = clocks.with_anchors(event.time_ns for event in events if not event.is_time_ambiguous)
+        events = read_with(clocks)
     if history is not None:
         events = _with_seen_leaders(events, backdate_takeovers(find_seen_leaders(history.fault_events), history))
 
@@ -104,7 +111,7 @@ def read_run_contents(
         slow_stops=() if servers is None else servers.find_overruns("stop"),
     )
     return RunContents(
-        sources=sources, history_error=history_error, logs_folder=logs_folder, origin=origin, skewed_nodes=skewed_nodes
+        sources=sources, history_error=history_error, logs_folder=logs_folder, origin=origin, clocks=clocks
     )
 
 
@@ -112,13 +119,13 @@ def _with_seen_leaders(logged: list[LogEvent], seen: list[LogEvent]) -> list[Log
     """Add the elections that the harness saw, unless the logs have them. A log does not say of which shard."""
     if any(event.shard for event in seen):
         logged = [event for event in logged if event.kind not in ("elected", "deposed", "following")]
-    if any(event.kind == "elected" for event in logged):
-        return logged
+    elections = [event for event in logged if event.kind == "elected"]
+    if elections:
+        # A log has no election for a node that is configured as the first leader, such as PostgreSQL's primary.
+        seen = [
+            event for event in seen if event.time_ns < 0 <= elections[0].time_ns and event.node != elections[0].node
+        ]
     return sorted([*logged, *seen], key=lambda event: event.time_ns)
-
-
-def _find_skewed_nodes(result: Result) -> set[str]:
-    return {node for fault in result.faults if fault.facts.effect == "shifts clocks" for node in fault.nodes}
 
 
 def _find_error_lines(result: Result) -> set[tuple[str, int]]:

@@ -24,7 +24,7 @@ Form = Literal["fault", "lifted", "election", "step-down", "deletion", "snapshot
 State = Literal["leader", "replaced", "follower"]
 
 
-class LogLine(msgspec.Struct, frozen=True):
+class LogLine(msgspec.Struct, frozen=True, omit_defaults=True):
     """A line of a node's log.
 
     Attributes:
@@ -32,12 +32,19 @@ class LogLine(msgspec.Struct, frozen=True):
         file: relative to `nodes/`.
         line: counted from 1.
         text: the line, shortened.
+        is_time_ambiguous: whether the node's skewed clock leaves several times for the line.
     """
 
     node: str
     file: str
     line: int
     text: str
+    is_time_ambiguous: bool = False
+
+    @property
+    def marked_text(self) -> str:
+        """The text for a list of log lines by time."""
+        return f"[time ambiguous] {self.text}" if self.is_time_ambiguous else self.text
 
 
 class Moment(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
@@ -124,12 +131,14 @@ class RoleSpan(msgspec.Struct, frozen=True, omit_defaults=True):
         state: "replaced" is a node that still acts as leader although another one leads a newer generation.
         start_ns, stop_ns: stop is the end of the run for the last span.
         generation: of its leadership, or of the leader that it follows; 0 when the log does not say.
+        is_time_ambiguous: whether the node's skewed clock leaves several times for its start or its end.
     """
 
     state: State
     start_ns: int
     stop_ns: int
     generation: int = 0
+    is_time_ambiguous: bool = False
 
 
 class NodeFault(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -298,7 +298,7 @@ def _describe_operation(run: LoadedRun, call: ClientCall) -> Iterator[str]:
         yield ""
         yield "The last log lines before it ended:"
         for line in run.logs[max(0, earlier_count - NEAR_LINES) : earlier_count]:
-            yield f"{_format_time(line.time_ns)}  {line.log.node}  {line.log.text}"
+            yield f"{_format_time(line.time_ns)}  {line.log.node}  {line.log.marked_text}"
 
 
 def list_logs(run: LoadedRun) -> Tab:
@@ -314,7 +314,7 @@ def list_logs(run: LoadedRun) -> Tab:
             number = str(moment.number)
             style = BAD
             details.append(f"Story: {moment.text}")
-        text = f"{number} {_format_time(line.time_ns)}  {log.node:<4} {log.text}"
+        text = f"{number} {_format_time(line.time_ns)}  {log.node:<4} {log.marked_text}"
         fields = {"n": log.node, "t": line.time_ns}
         items.append(Item(text, style=style, details=details, time_ns=line.time_ns, fields=fields))
     heading = f"{'second':>9}  node line"

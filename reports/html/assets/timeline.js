@@ -399,5 +399,8 @@ function showLegend(state, counts) {
   const roles = model.nodes.flatMap((node) => node.roles ?? []);
   if (roles.some((role) => role.state === "leader")) addLabel("leader", "leader, with its generation");
   if (roles.some((role) => role.state === "replaced")) addLabel("replaced", "acts as leader, but was replaced");
+  if (roles.some((role) => role.state !== "follower" && role.is_time_ambiguous)) {
+    entries.push(el("span", {}, "~ its start or end is ambiguous because of clock skew"));
+  }
   byId("legend").replaceChildren(...entries);
 }
