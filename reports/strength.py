@@ -11,6 +11,7 @@ from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history.circumstances import ELECTING, FOLLOWER, LEADER
 from splitbrain.harness.plan.plan import Service
 from splitbrain.harness.verdicts.fault_facts import FaultFacts, find_facts, name_fault
+from splitbrain.harness.verdicts.guarantees import OF_SESSIONS
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, sanitize
 
@@ -25,8 +26,9 @@ FAMILIES: Final[Mapping[str, Callable[[FaultFacts], bool]]] = {
 
 
 def list_shown(result: Result) -> list[str]:
-    """Return a sentence for each claim that the run has shown."""
-    return [sanitize(claim.shown, limit=800) for claim in result.claims if claim.shown]
+    """Return a sentence for each claim that the run has shown, except those in the rows of the guarantees."""
+    claims = [claim for claim in result.claims if claim.name not in OF_SESSIONS]
+    return [sanitize(claim.shown, limit=800) for claim in claims if claim.shown]
 
 
 def list_untested(result: Result) -> list[str]:

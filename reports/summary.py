@@ -2,12 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from splitbrain.harness.base.words import format_count, format_number
+from splitbrain.harness.verdicts.fault_facts import name_fault
 from splitbrain.harness.verdicts.result import FaultEvidence, Result
 from splitbrain.harness.verdicts.verdict import Answer, Outcome, Verdict
-from splitbrain.reports.text import SENTENCE_LIMIT, TITLE_LIMIT, WORD_LIMIT, format_duration, format_name, sanitize
+from splitbrain.reports.text import (
+    LABEL_LIMIT,
+    SENTENCE_LIMIT,
+    TITLE_LIMIT,
+    WORD_LIMIT,
+    format_duration,
+    format_name,
+    sanitize,
+)
 
 
 class Glyph(NamedTuple):
@@ -35,6 +45,13 @@ ANSWER_GLYPHS: Final[dict[Answer, Glyph]] = {
     "unknown": Glyph("?", "?"),
     "invalid": Glyph("✗", "x"),
 }
+ROW_GLYPHS: Final = {
+    "valid": ANSWER_GLYPHS["valid"],
+    "violation": ANSWER_GLYPHS["invalid"],
+    "inconclusive": ANSWER_GLYPHS["unknown"],
+    "untested": Glyph("–", "-"),
+}
+"""The symbol for each outcome of a single guarantee."""
 UNPROVEN_NAMES_MAX: Final = 3
 
 
@@ -79,6 +96,23 @@ def summarize_faults(result: Result) -> str:
     if len(unproven) > len(names):
         text += f" and {len(unproven) - len(names)} more"
     return text
+
+
+def count_faults_by_type(faults: Sequence[FaultEvidence]) -> str:
+    """Name every injected type of fault, as in "3 partitions (1 unproven), 2 clock skews (up to 207 ms)"."""
+    by_kind: dict[str, list[FaultEvidence]] = {}
+    for fault in faults:
+        by_kind.setdefault(fault.kind, []).append(fault)
+    phrases = []
+    for kind, injected in by_kind.items():
+        phrase = format_count(len(injected), sanitize(name_fault(kind, {kind: injected[0].facts}), LABEL_LIMIT))
+        notes = []
+        if offset_ms := max(fault.offset_ms for fault in injected):
+            notes.append(f"up to {offset_ms:,.0f} ms")
+        if unproven := sum(not fault.proven for fault in injected):
+            notes.append(f"{format_number(unproven)} unproven")
+        phrases.append(f"{phrase} ({', '.join(notes)})" if notes else phrase)
+    return ", ".join(phrases) or "none"
 
 
 def format_fault_name(fault: FaultEvidence) -> str:

@@ -18,9 +18,9 @@ from __future__ import annotations
 import math
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import pairwise
 from typing import Final
 
@@ -58,6 +58,7 @@ from splitbrain.harness.history.servers import FILE, RUNNING, Limit, ServerExit,
 from splitbrain.harness.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.verdicts.fault_facts import name_fault
+from splitbrain.harness.verdicts.guarantees import OF_SESSIONS, TRANSACTIONS
 from splitbrain.harness.verdicts.result import Claim, Gap
 
 SUCCESSES_MIN: Final = 20
@@ -85,6 +86,8 @@ ADVICE_MILDER_FAULTS: Final = "Try a shorter --duration, a longer --interval, or
 ADVICE_LONGER_FAULTS: Final = "Raise --duration, and check that the servers use what the fault breaks."
 ADVICE_RERUN: Final = "Run it again and let it finish."
 ADVICE_LOOK_OR_WAIT: Final = "Look at the servers' logs, or raise --quiet-period."
+HOPS: Final = {"read-your-writes": "write", "monotonic-reads": "read"}
+"""A read tests such a guarantee across replicas if it follows this operation of its session on another node."""
 UNKNOWN_NODE: Final = 0
 """The code in `Operations.node` of an operation whose client does not say which node answered."""
 
@@ -99,6 +102,7 @@ class RecordedRun:
     Attributes:
         servers: What the harness saw of the servers; None if that is missing or damaged.
         unread_logs: The nodes whose log could not be read.
+        checked: The guarantees whose checkers decide the outcome.
         untested_promises: The declared promises that no checker judged, each with the options that would test it.
         caveats: The `caveat` of each checker that found the history valid, and has one.
     """
@@ -107,6 +111,7 @@ class RecordedRun:
     plan: Plan
     servers: Servers | None
     unread_logs: Sequence[str] = ()
+    checked: Set[str] = frozenset()
     untested_promises: Mapping[str, str] = field(default_factory=dict)
     caveats: Sequence[str] = ()
 
@@ -209,6 +214,11 @@ class RecordedRun:
     def malformed_answers(self) -> Counter[str]:
         """The errors that stand for an answer which did not fit its request."""
         return Counter({error: count for error, count in self.errors.items() if error.startswith(MALFORMED)})
+
+    @cached_property
+    def hops(self) -> Counter[str]:
+        """For each of `HOPS`, how many reads tested it. The final reads do not count: no replica lags by then."""
+        return _count_hops(self.operations, self.served & ~self.final)
 
     def count_leaders(self, *sources: str) -> int:
         """Count the `LEADER_SEEN` events with one of these sources, which are keys of `profile.KNOWN_BY`."""
@@ -660,26 +670,23 @@ def _describe_leaders(run: RecordedRun) -> str:
 # ── sessions moved between nodes ─────────────────────────────────────────────────────────────────────────────────────
 
 
-def _must_hop(run: RecordedRun) -> bool:
-    """Session guarantees are tested only by *hops*: reads that go to another node than the session used before."""
-    return run.plan.workload == "session" and len(run.plan.called_nodes()) > 1
-
-
 def _need_hops(run: RecordedRun) -> Iterator[Gap]:
-    if not _must_hop(run) or not np.any(run.served):
+    """Session guarantees are tested only by *hops*: reads that go to another node than the session used before."""
+    checked = [name for name in OF_SESSIONS if name in run.checked]
+    if not checked or TRANSACTIONS in run.checked or not np.any(run.served):  # "causal" is also an isolation level
         return
-    after_own_write, after_read = _count_hops(run.operations)
-    details = []
-    if not after_own_write:
-        details.append("No session read its own write from a different node.")
-    if not after_read:
-        details.append("No session read one key from two different nodes.")
-    if details and _reads_in_one_place(run):
-        detail = "The clients read each key from the node that leads it, so replicas that lag were not tested."
-        yield Gap(detail, is_tolerated=True, caveat="no reads from replicas were tested")
+    if len(run.plan.called_nodes()) == 1:
+        return  # a single address may have replicas behind it, so the run can still show something
+    # Any hop tests the other session guarantees.
+    untested = tuple(name for name in checked if not (run.hops[name] if name in HOPS else run.hops.total()))
+    if not untested:
         return
-    for detail in details:
-        yield Gap(detail, "Let every node serve reads.")
+    detail = "No session moved to another replica before a read."
+    checks_more = bool(run.checked - {*untested, "durability"})
+    if checks_more or _reads_in_one_place(run):
+        yield Gap(detail, is_tolerated=True, caveat="no reads from replicas were tested", guarantees=untested)
+    else:
+        yield Gap(detail, "Let every node serve reads, and use -w session.", guarantees=untested)
 
 
 def _reads_in_one_place(run: RecordedRun) -> bool:
@@ -700,29 +707,32 @@ def _reads_in_one_place(run: RecordedRun) -> bool:
     return any(events[invoke].node not in (None, events[completion].node) for invoke, completion in pairs)
 
 
-def _describe_hops(run: RecordedRun) -> str:
-    if not _must_hop(run) or not np.any(run.served):
+def _describe_hops(guarantee: str, run: RecordedRun) -> str:
+    if guarantee not in run.checked:
         return ""
-    after_own_write, _ = _count_hops(run.operations)
-    return f"{format_count(after_own_write, 'read')} followed the session's write on another node."
+    if len(run.plan.called_nodes()) == 1:
+        return "Held on one node. Moving between replicas was not tested."
+    if not run.hops[guarantee]:
+        return ""
+    reads = f"{format_count(run.hops[guarantee], 'read')} followed the session's {HOPS[guarantee]}"
+    if not run.answering or (run.servers is not None and run.servers.are_nodes_assumed):
+        return f"{reads}. The client does not say whether another replica responded."
+    return f"{reads} on another node."
 
 
-def _count_hops(operations: Operations) -> tuple[int, int]:
-    """Count the reads that follow the session's write on another node, and those that follow its read on another."""
-    after_write = 0
-    after_read = 0
+def _count_hops(operations: Operations, selected: Rows) -> Counter[str]:
+    hops = Counter[str]()
     last_write_node: dict[tuple[int, int], int] = {}  # by (session, key)
     last_read_node: dict[tuple[int, int], int] = {}
-    succeeded = operations.status == OK
     columns = (operations.session, operations.key, operations.f, operations.node)
-    for session, key, f, node in zip(*(column[succeeded].tolist() for column in columns), strict=True):
+    for session, key, f, node in zip(*(column[selected].tolist() for column in columns), strict=True):
         if operations.fs[f] == "read":
-            after_write += _is_hop(last_write_node.get((session, key)), node)
-            after_read += _is_hop(last_read_node.get((session, key)), node)
+            hops["read-your-writes"] += _is_hop(last_write_node.get((session, key)), node)
+            hops["monotonic-reads"] += _is_hop(last_read_node.get((session, key)), node)
             last_read_node[session, key] = node
         else:
             last_write_node[session, key] = node
-    return after_write, after_read
+    return hops
 
 
 def _is_hop(previous_node: int | None, node: int) -> bool:
@@ -1022,7 +1032,7 @@ def _describe_exits(run: RecordedRun) -> str:
 
 def _note_untested_promises(run: RecordedRun) -> Iterator[Gap]:
     for name, options in run.untested_promises.items():
-        detail = f"The promise {name} was not checked: test it in another run, with {options}."
+        detail = f"The guarantee {name} was not checked: test it in another run, with {options}."
         yield Gap(detail, is_tolerated=True, caveat=f"{name} was not checked")
 
 
@@ -1046,6 +1056,7 @@ NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
     "leader": (_note_an_unchanged_leader,),
     "nodes": (_need_several_nodes,),
     "sessions": (_need_hops,),
+    **dict.fromkeys(HOPS, ()),  # their gaps are those of "sessions"
     "upgrade": (_need_every_node_upgraded, _need_service_with_mixed_versions),
     "recovery": (
         _need_enough_time_to_recover,
@@ -1064,7 +1075,7 @@ _DESCRIPTIONS: Final[Mapping[str, Callable[[RecordedRun], str]]] = {
     "faults": _describe_faults,
     "leader": _describe_leaders,
     "nodes": _describe_nodes,
-    "sessions": _describe_hops,
+    **{guarantee: partial(_describe_hops, guarantee) for guarantee in HOPS},
     "upgrade": _describe_upgrade,
     "recovery": _describe_recovery,
     "replicas": _describe_audits,

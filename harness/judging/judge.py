@@ -99,6 +99,7 @@ def _sum_up_run(history: History, verdicts: Sequence[Verdict], run: RunFacts) ->
         plan=plan,
         servers=run.servers,
         unread_logs=run.unread_logs,
+        checked={name for verdict in verdicts if verdict.role == "guarantee" for name in verdict.guarantees},
         untested_promises=run.untested_promises,
         caveats=list(dict.fromkeys(verdict.caveat for verdict in verdicts if verdict.caveat)),
     )
@@ -139,6 +140,7 @@ def _sum_up_run(history: History, verdicts: Sequence[Verdict], run: RunFacts) ->
         plan=msgspec.to_builtins(plan.masked()),
         repeat=run.repeat,
         claims=claims,
+        unchecked=tuple(run.unchecked),
         blind_spots=run.blind_spots,
         errors=errors if decision.outcome == "untested" else (),
     )

@@ -26,6 +26,7 @@ from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.base.words import format_count, join_words
 from splitbrain.harness.history import History
 from splitbrain.harness.history.circumstances import count_hits, list_circumstances
+from splitbrain.harness.history.clock_readings import list_clock_readings
 from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED
 from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
@@ -188,7 +189,7 @@ def build_result(
         verdicts=tuple(verdicts),
         reason=decision.reason,
         duration_ns=_get_last_event_ns(history),
-        faults=_list_fault_evidence(faults, measure_faults(history, faults)),
+        faults=_list_fault_evidence(history, faults),
         coverage=_count_fault_hits(faults, planned_kinds),
         truncated=history.truncated or " ".join(caveats),
         interrupted=interrupted,
@@ -227,10 +228,12 @@ def _count_fault_hits(faults: Sequence[FaultWindow], planned_kinds: Sequence[str
     )
 
 
-def _list_fault_evidence(
-    faults: Sequence[FaultWindow], measures: Sequence[Mapping[str, Any]]
-) -> tuple[FaultEvidence, ...]:
-    """`measures` has one entry for each fault, or none at all; see `availability.measure_faults`."""
+def _list_fault_evidence(history: History, faults: Sequence[FaultWindow]) -> tuple[FaultEvidence, ...]:
+    measures = measure_faults(history, faults)  # one for each fault, or none at all
+    offsets_ms: dict[tuple[str, str], float] = {}
+    for reading in list_clock_readings(history.fault_events):
+        earlier_ms = offsets_ms.get((reading.fault, reading.node), 0.0)
+        offsets_ms[reading.fault, reading.node] = max(earlier_ms, abs(reading.first_ms), abs(reading.last_ms))
     evidence = []
     for index, fault in enumerate(faults):
         measured = measures[index] if measures else _EMPTY
@@ -253,6 +256,7 @@ def _list_fault_evidence(
             program=fault.program,
             crash_point=fault.crash_point,
             file_damage=fault.file_damage,
+            offset_ms=max((offsets_ms.get((fault.id, node), 0.0) for node in fault.nodes), default=0.0),
             facts=fault.facts,
         )
         evidence.append(fault_evidence)
@@ -273,7 +277,7 @@ def write_run_headline(
     """State the outcome of a run, and then what the run did not test."""
     sentences = [_describe_outcome(decision, faults)]
     if decision.outcome == "valid":
-        caveats = [gap.caveat for claim in claims for gap in claim.gaps if gap.caveat]
+        caveats = dict.fromkeys(gap.caveat for claim in claims for gap in claim.gaps if gap.caveat)
         sentences += [f"{caveat.capitalize()}." for caveat in caveats]
     if unchecked:
         verb = "was" if len(unchecked) == 1 else "were"

@@ -36,6 +36,7 @@ class FaultEvidence(msgspec.Struct, frozen=True):
         program: The only program of its nodes that it hit; empty if it hit whole nodes.
         crash_point: The file call that it waited for, as in "just after `dump` is renamed"; else empty.
         file_damage: Each node and what a power failure undid or tore there, as in ["n1", "log is torn"].
+        offset_ms: The largest clock offset that was measured on its nodes, without a sign; 0 if none was.
         facts: What its kind does. An older verdict lacks them, and gets them from the registry.
     """
 
@@ -57,6 +58,7 @@ class FaultEvidence(msgspec.Struct, frozen=True):
     program: str = ""
     crash_point: str = ""
     file_damage: tuple[tuple[str, str], ...] = ()
+    offset_ms: float = 0.0
     facts: FaultFacts = UNKNOWN
 
     def __post_init__(self) -> None:
@@ -96,19 +98,21 @@ class Gap(msgspec.Struct, frozen=True, omit_defaults=True):
         advice: A sentence about what to change.
         is_tolerated: Whether the run can be valid all the same.
         caveat: For a tolerated gap that belongs in the headline, a clause such as "no change of leader was tested".
+        guarantees: The guarantees that it leaves untested, if it concerns only some.
     """
 
     detail: str
     advice: str = ""
     is_tolerated: bool = False
     caveat: str = ""
+    guarantees: tuple[str, ...] = ()
 
 
 class Claim(msgspec.Struct, frozen=True, omit_defaults=True):
     """Something that a run is meant to show, besides the guarantees.
 
     Attributes:
-        name: What it is about, such as "faults" or "recovery".
+        name: What it is about, such as "faults", "recovery", or the guarantee that it is evidence for.
         shown: The claim in words, with its figures; "" if it is not shown.
         gaps: What it lacks; empty if it is shown.
     """
@@ -188,6 +192,7 @@ class Result(msgspec.Struct, frozen=True):
         coverage: Every circumstance in which the plan's faults, or those that were injected, can hit; empty if there
             were none, or if the circumstances are unknown.
         claims: What the run has and has not shown, which is how strong the result is; empty for a foreign history.
+        unchecked: The guarantees that the workload usually checks, and that the plan left out.
         blind_spots: The classes of bugs that the run's environment could not show, and how to get them, as sentences.
         errors: For an untested run, the three commonest errors of its operations.
         verdicts: One per checker, in the order they were asked.
@@ -214,6 +219,7 @@ class Result(msgspec.Struct, frozen=True):
     faults: tuple[FaultEvidence, ...] = ()
     coverage: tuple[FaultHits, ...] = ()
     claims: tuple[Claim, ...] = ()
+    unchecked: tuple[str, ...] = ()
     blind_spots: tuple[str, ...] = ()
     errors: tuple[ErrorCount, ...] = ()
     truncated: str = ""

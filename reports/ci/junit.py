@@ -1,10 +1,10 @@
-"""Renders JUnit XML for CI servers: one suite per run, one case per checker, and one for the run itself.
+"""Renders JUnit XML for CI servers: one suite per run, one case per guarantee or checker, and one for the run itself.
 
 Results map to JUnit as follows:
 
     failure   a checker shows that a promise was broken
     error     a checker could not decide, nothing was really tested, or the run itself failed
-    skipped   a checker found nothing in a run that failed early, or an advisory checker could not decide
+    skipped   a guarantee was not checked or not tested, or an advisory checker could not decide
 
 An inconclusive checker is an error and not "skipped", because servers show skipped cases as green, and a nightly job
 that decides nothing must not look like one that found nothing. Control characters are escaped, so the XML is well-
@@ -23,13 +23,21 @@ from splitbrain.harness.base import plugin_files
 from splitbrain.harness.base.words import format_number
 from splitbrain.harness.verdicts.anomalies import count_anomalies, list_anomalies
 from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import FAILED, Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import FAILED, Anomaly, Verdict, flatten_verdicts
 from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.story import Story
-from splitbrain.reports.summary import describe_outcomes, summarize_faults, summarize_verdict
+from splitbrain.reports.story.guarantees import list_guarantee_rows
+from splitbrain.reports.summary import (
+    count_faults_by_type,
+    describe_outcomes,
+    format_fault_name,
+    summarize_faults,
+    summarize_verdict,
+)
 from splitbrain.reports.terminal.coverage import FIGURES, describe_circumstance, format_figures, list_coverage_lines
 from splitbrain.reports.terminal.report import format_story
 from splitbrain.reports.text import (
+    LABEL_LIMIT,
     NAME_LIMIT,
     PARAGRAPH_LIMIT,
     SENTENCE_LIMIT,
@@ -47,19 +55,32 @@ def render_junit(result: Result, story: Story | None = None) -> bytes:
     """Render the XML as UTF-8. The story goes into the failure of the checker that it explains."""
     suite = ElementTree.Element("testsuite", name=sanitize(result.title, TITLE_LIMIT))
     _add_properties(suite, result)
-    verdicts = _flatten_verdicts(result.verdicts)
+    verdicts = _list_leaf_verdicts(result.verdicts)
     _add_run_case(suite, result, verdicts)
+    rows = list_guarantee_rows(result)
+    by_checker = {sanitize(verdict.checker, LABEL_LIMIT): verdict for verdict in flatten_verdicts(result.verdicts)}
+    for row in rows:
+        case = _add_case(suite, result, row.guarantee)
+        if row.outcome == "violation":
+            _add_failure(case, result, by_checker[row.checker], story)
+        elif row.outcome == "inconclusive":
+            ElementTree.SubElement(case, "error", type="undecided", message=row.detail).text = row.detail
+        elif row.outcome == "untested":
+            ElementTree.SubElement(case, "skipped", message=row.detail)
+        ElementTree.SubElement(case, "system-out").text = row.detail
+    named = {name for row in rows for name in (row.checker, row.guarantee)}
     for verdict in verdicts:
-        _add_checker_case(suite, result, verdict, story)
+        if sanitize(verdict.checker, LABEL_LIMIT) not in named:
+            _add_checker_case(suite, result, verdict, story)
     _add_totals(suite, result)
     return serialize_suite(suite, root_attributes=suite.attrib)
 
 
-def _flatten_verdicts(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
+def _list_leaf_verdicts(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
     """Replace a composed verdict with its parts. Keep it too if no part has the same answer."""
     flattened = []
     for verdict in verdicts:
-        parts = _flatten_verdicts(verdict.parts)
+        parts = _list_leaf_verdicts(verdict.parts)
         flattened += parts
         if verdict.answer not in [part.answer for part in parts]:
             flattened.append(verdict)
@@ -103,13 +124,18 @@ def _add_run_case(suite: ElementTree.Element, result: Result, verdicts: Sequence
 def _describe_run(result: Result) -> Iterator[str]:
     yield result.headline
     yield f"{describe_outcomes(result)}; {summarize_faults(result)}"
+    yield f"faults: {count_faults_by_type(result.faults)}"
     yield result.truncated
     yield from result.notes
     for line in list_coverage_lines(result):
         yield f"{line.kind}: {line.struck or 'never'}; never: {line.never or '-'}"
     for fault in result.faults[:_FAULTS_MAX]:
         figures = ", ".join(f"{name} {figure}" for name, figure in zip(FIGURES, format_figures(fault), strict=True))
-        yield f"{fault.fault}: {figures}; hit: {describe_circumstance(fault) or 'unknown'}"
+        end = "the end" if fault.stop_ns is None else f"{fault.stop_ns / 1e9:.2f} s"
+        when = f"{format_fault_name(fault)} from {fault.start_ns / 1e9:.2f} s to {end}"
+        yield f"{fault.fault}: {when}; {figures}; hit: {describe_circumstance(fault) or 'unknown'}"
+    if len(result.faults) > _FAULTS_MAX:
+        yield f"and {format_number(len(result.faults) - _FAULTS_MAX)} more faults"
 
 
 def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdict, story: Story | None) -> None:

@@ -18,10 +18,13 @@ from splitbrain.harness.history.circumstances import PHASES
 from splitbrain.harness.verdicts.anomalies import list_anomalies, merge_symptoms, sort_worst_first
 from splitbrain.harness.verdicts.result import FaultEvidence, Result
 from splitbrain.reports.story import Story
+from splitbrain.reports.story.guarantees import list_guarantee_rows
 from splitbrain.reports.story.structure import AnomalyGroup
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
+    ROW_GLYPHS,
+    count_faults_by_type,
     describe_outcomes,
     format_fault_name,
     format_outcome,
@@ -63,6 +66,11 @@ def _render_paragraphs(result: Result, story: Story | None) -> Iterator[str]:
         yield escape_markdown(story.summary)
     yield _clean(result.title, 120)
     yield escape_markdown(" · ".join([*list_facts(result), describe_outcomes(result), summarize_faults(result)]))
+    if rows := list_guarantee_rows(result):
+        cells = [(f"{ROW_GLYPHS[row.outcome].unicode} {row.outcome}", row.guarantee, row.detail) for row in rows]
+        yield _render_table(("", "guarantee", "result"), cells)
+    if result.faults:
+        yield f"**Faults:** {escape_markdown(count_faults_by_type(result.faults))}"
     if result.reason:
         yield f"> **Why:** {_clean(result.reason, 2000)}"
     for note in (result.truncated, *result.notes):
@@ -70,7 +78,7 @@ def _render_paragraphs(result: Result, story: Story | None) -> Iterator[str]:
             yield f"> **Note:** {_clean(note, 600)}"
     yield from _render_anomalies(result, story)
     if result.verdicts:
-        yield _render_checkers(result)
+        yield _render_details("Checkers", _render_checkers(result))
     if result.faults:
         yield _render_faults(result.faults)
     if result.coverage:

@@ -7,7 +7,6 @@ it, or through data blocks, which the script only ever writes as text.
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -19,9 +18,8 @@ from splitbrain.harness.base.words import format_count, format_number
 from splitbrain.harness.history import History
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.verdicts.anomalies import NumberedAnomaly, list_anomalies, sort_worst_first
-from splitbrain.harness.verdicts.fault_facts import name_fault
 from splitbrain.harness.verdicts.result import FaultEvidence, Gap, Result
-from splitbrain.harness.verdicts.states import choose_lattice, find_level_states
+from splitbrain.harness.verdicts.states import LevelState, choose_lattice, find_level_states
 from splitbrain.harness.verdicts.verdict import Anomaly, Outcome, Verdict
 from splitbrain.reports.html.clocks import plot_clocks
 from splitbrain.reports.html.drawings import SIGNS, draw_cycle, draw_density, draw_levels
@@ -36,7 +34,15 @@ from splitbrain.reports.story.logs import TimedLogLine
 from splitbrain.reports.story.nodes import describe_versions
 from splitbrain.reports.story.structure import AnomalyGroup, Moment
 from splitbrain.reports.strength import list_advice, list_blind_spots, list_shown
-from splitbrain.reports.summary import ANSWER_GLYPHS, GLYPHS, format_fault_name, summarize_faults, summarize_verdict
+from splitbrain.reports.summary import (
+    ANSWER_GLYPHS,
+    GLYPHS,
+    ROW_GLYPHS,
+    count_faults_by_type,
+    format_fault_name,
+    summarize_faults,
+    summarize_verdict,
+)
 from splitbrain.reports.terminal.coverage import FIGURES, describe_circumstance, format_figures
 from splitbrain.reports.terminal.report import format_story
 from splitbrain.reports.text import (
@@ -78,7 +84,6 @@ FAULTS_MAX: Final = 500
 """How many faults the table lists. The plots have all."""
 GROUP_KEYS_MAX: Final = 4
 CYCLE_KEYS_MAX: Final = 3
-FAULT_KINDS_MAX: Final = 4
 EVIDENCE_MAX: Final = 8
 FIGURES_MAX: Final = 60
 """How many figures, and how many parts, of a verdict are listed."""
@@ -185,6 +190,7 @@ def _describe_verdict(content: Content) -> dict[str, Any]:
         "gaps": [sanitize(gap.detail, limit=800) for gap in gaps],
         "errors": [(sanitize(error.error, TITLE_LIMIT), error.count) for error in result.errors],
         "advice": [sanitize(advice, NOTE_LIMIT) for advice in list_advice(result)] if gaps else [],
+        "row_glyphs": ROW_GLYPHS,
         "shown": list_shown(result),
         "untested": (*content.story.untested, *list_blind_spots(result)),
     }
@@ -203,10 +209,8 @@ def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
     if result.plan:
         yield "System", _summarize_system(result.plan)
     yield "Load", _summarize_load(result, content.shrunk)
-    if result.faults:
-        yield "Faults", _summarize_fault_kinds(result.faults)
-    elif result.plan:
-        yield "Faults", "none"
+    if result.faults or result.plan:
+        yield "Faults", count_faults_by_type(result.faults)
     for row in content.story.nodes:
         if row.versions:
             yield f"Version of {row.node}", describe_versions(row)
@@ -231,16 +235,6 @@ def _summarize_load(result: Result, shrunk: Mapping[str, Any]) -> str:
     if result.duration_ns > 0:
         text += f" in {format_duration(result.duration_ns)}"
     return text
-
-
-def _summarize_fault_kinds(faults: Sequence[FaultEvidence]) -> str:
-    facts = {fault.kind: fault.facts for fault in faults}
-    kinds = Counter(sanitize(name_fault(fault.kind, facts), LABEL_LIMIT) for fault in faults)
-    text = ", ".join(format_count(count, kind) for kind, count in kinds.most_common(FAULT_KINDS_MAX))
-    if all(fault.roles == ("leader",) for fault in faults):
-        text += " of the leader"
-    evidence = "all proven" if all(fault.proven for fault in faults) else "some unproven"
-    return f"{text}, {evidence}"
 
 
 # ── the story ────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -350,16 +344,17 @@ def _describe_findings(content: Content, numbered_anomalies: Sequence[NumberedAn
     has_gaps = bool(_find_fatal_gaps(content.result))
     undecided = []
     for verdict in content.result.verdicts:
-        is_shown_as_gap = has_gaps and verdict.role == "coverage"
-        if verdict.answer == "unknown" and not is_shown_as_gap:
+        is_shown_above = verdict.role == "guarantee" or (has_gaps and verdict.role == "coverage")
+        if verdict.answer == "unknown" and not is_shown_above:
             undecided.append((_format_title(sanitize(verdict.checker, NAME_LIMIT)), summarize_verdict(verdict)))
     return {
         "anomalies_total": sum(group.count for group in story.groups),
         "is_lower_bound": any(group.at_least for group in story.groups),
         "groups": [_describe_group(group, numbered_anomalies, content) for group in story.groups],
-        "tested": [(_format_title(check.checker), check.summary) for check in story.tested],
         "undecided": undecided,
-        "levels": None if has_gaps else _describe_levels([*content.result.verdicts, *content.levels]),
+        "levels": None
+        if has_gaps
+        else _describe_levels([*content.result.verdicts, *content.levels], content.result.gaps),
     }
 
 
@@ -418,12 +413,15 @@ def _format_interval(start_ns: int | None, stop_ns: int | None) -> str:
     return f"{start_ns / 1e9:.2f} to {format_moment(stop_ns)}"
 
 
-def _describe_levels(verdicts: Sequence[Verdict]) -> dict[str, Any] | None:
+def _describe_levels(verdicts: Sequence[Verdict], gaps: Sequence[Gap]) -> dict[str, Any] | None:
     """Show the levels of consistency as a picture, and as rows for a small screen."""
     levels = choose_lattice(verdicts)
     if not levels:
         return None
     states = find_level_states(verdicts)
+    for gap in gaps:
+        held = [name for name in gap.guarantees if name in states and states[name].state == "held"]
+        states |= dict.fromkeys(held, LevelState("unknown", "not tested"))
     rows = []
     for level in levels:
         state, note = states[level]

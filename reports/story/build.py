@@ -14,7 +14,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -29,12 +29,13 @@ from splitbrain.harness.history.upgrades import find_upgrades
 from splitbrain.harness.plan.plan import Service
 from splitbrain.harness.verdicts.anomalies import find_kind, list_anomalies
 from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict
+from splitbrain.harness.verdicts.verdict import AnomalyKind
 from splitbrain.reports.story.calls import ClientCall, label_call
 from splitbrain.reports.story.examples import AnomalyExample, choose_example, find_missed_writes
 from splitbrain.reports.story.explanation import FindDeviations, explain_example
 from splitbrain.reports.story.faults import backdate_fault_ends, find_injections_ns
 from splitbrain.reports.story.groups import group_anomalies, with_counterexample
+from splitbrain.reports.story.guarantees import list_guarantee_rows
 from splitbrain.reports.story.links import build_links, describe_cycle, name_transactions
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.losses import mark_loss, narrow_loss
@@ -49,15 +50,13 @@ from splitbrain.reports.story.structure import (
     AnomalyGroup,
     Moment,
     NodeRow,
-    PassedCheck,
     Story,
     StoryOperation,
     Why,
 )
 from splitbrain.reports.story.symptoms import regroup
 from splitbrain.reports.strength import list_untested
-from splitbrain.reports.summary import summarize_verdict
-from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, sanitize
+from splitbrain.reports.text import SENTENCE_LIMIT, TITLE_LIMIT, sanitize
 
 NODES_MAX: Final = 1000
 """A stored plan is not trusted. If it claims more nodes than this, its count is ignored."""
@@ -110,7 +109,7 @@ def build_story(result: Result, sources: StorySources) -> Story:
             summary=sanitize(result.headline, SENTENCE_LIMIT),
             nodes=tuple(nodes.values()),
             forced_kills=_list_forced_kills(result, sources),
-            tested=tuple(_list_passed_checks(result)),
+            guarantees=list_guarantee_rows(result),
             untested=tuple(list_untested(result)),
         )
 
@@ -142,7 +141,7 @@ def build_story(result: Result, sources: StorySources) -> Story:
         tried=tuple(sanitize(sentence) for sentence in sources.tried),
         forced_kills=_list_forced_kills(result, sources),
         groups=tuple(groups),
-        tested=tuple(_list_passed_checks(result)),
+        guarantees=list_guarantee_rows(result),
         untested=tuple(list_untested(result)),
     )
 
@@ -421,21 +420,3 @@ def _make_headline_without_finding(result: Result) -> str:
     if result.faults and caveats:
         return f"{headline}, but {' and '.join(caveats)}"
     return headline
-
-
-def _list_passed_checks(result: Result) -> Iterator[PassedCheck]:
-    """Yield the summary of each checker that looked for a violation and found none."""
-    for verdict in result.verdicts:
-        if verdict.role == "guarantee" or (verdict.role == "advisory" and verdict.guarantees):
-            for leaf in _list_leaf_verdicts(verdict):
-                if leaf.answer == "valid":
-                    yield PassedCheck(checker=sanitize(leaf.checker, LABEL_LIMIT), summary=summarize_verdict(leaf))
-
-
-def _list_leaf_verdicts(verdict: Verdict) -> Iterator[Verdict]:
-    """Yield the innermost parts that are about a guarantee, or else the verdict itself."""
-    parts = [part for part in verdict.parts if part.guarantees]
-    if not parts:
-        yield verdict
-    for part in parts:
-        yield from _list_leaf_verdicts(part)

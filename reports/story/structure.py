@@ -21,6 +21,7 @@ from splitbrain.harness.verdicts.fault_facts import Family
 from splitbrain.reports.text import format_json
 
 Form = Literal["fault", "lifted", "election", "step-down", "deletion", "snapshot", "restart", "upgrade", "operation"]
+RowOutcome = Literal["valid", "violation", "inconclusive", "untested"]
 State = Literal["leader", "replaced", "follower"]
 
 
@@ -288,16 +289,20 @@ class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True
     density: tuple[int, ...] = ()
 
 
-class PassedCheck(msgspec.Struct, frozen=True):
-    """Something that was looked for and not found.
+class GuaranteeRow(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """The result for one guarantee.
 
     Attributes:
-        checker: the checker, or its part, that looked.
-        summary: what it says.
+        guarantee: such as "read-your-writes" or "serializable".
+        outcome: "untested" if it was not checked, or if the run lacks the evidence that it was tested.
+        detail: what was checked or found, or why it was not tested.
+        checker: the checker, or its part, that decided it; "" if it was not checked.
     """
 
-    checker: str
-    summary: str
+    guarantee: str
+    outcome: RowOutcome
+    detail: str
+    checker: str = ""
 
 
 class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
@@ -317,7 +322,7 @@ class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         tried: what experiments showed about the cause, as sentences; empty if none were made.
         forced_kills: a sentence for each kill that was no fault of the plan, such as at the end of a slow stop.
         groups: all anomalies by kind, the most serious first.
-        tested: what was looked for and not found: one for each checker that promises something.
+        guarantees: one result for each guarantee that was requested, checked or left out.
         untested: what never happened, in sentences.
     """
 
@@ -334,7 +339,7 @@ class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     tried: tuple[str, ...] = ()
     forced_kills: tuple[str, ...] = ()
     groups: tuple[AnomalyGroup, ...] = ()
-    tested: tuple[PassedCheck, ...] = ()
+    guarantees: tuple[GuaranteeRow, ...] = ()
     untested: tuple[str, ...] = ()
 
     def to_json(self) -> bytes:

@@ -1,14 +1,16 @@
-"""Prints the final report in about twenty lines: what was found, how it happened, and what to do next.
+"""Prints the final report on about one screen: what was found, how it happened, and what to do next.
 
     VIOLATION ✗  Acknowledged writes were lost
     leader-follower / register on sim   seed 11   33.1 s   6,136 operations
+     ✗ durability  856 of 2,923 acknowledged writes were lost.
+     faults  5 partitions
 
      1  11.83 s  The network cuts n2, the leader, off from the other four.
      ...
 
-What a run has and has not shown is never cut, even if that takes more lines. It needs 60 columns and no colour;
-a terminal without Unicode gets the picture in ASCII. `--details` adds every checker's summary, fault coverage and
-staleness.
+The guarantees, the faults, the counts of anomalies and what was not tested are never truncated, at any width. The
+report needs no colour, and a terminal without Unicode gets the picture in ASCII. `--details` adds every checker's
+summary, fault coverage and staleness.
 """
 
 from __future__ import annotations
@@ -40,6 +42,8 @@ from splitbrain.reports.strength import list_advice, list_blind_spots, list_show
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
+    ROW_GLYPHS,
+    count_faults_by_type,
     describe_missing_recheck,
     describe_outcomes,
     format_outcome,
@@ -63,11 +67,9 @@ from splitbrain.reports.text import (
 
 WIDEST: Final = 100
 """Wider lines are hard to read."""
-LINES_MAX: Final = 20
-PICTURE_MIN: Final = 3
-"""The picture is omitted if fewer rows than this are left for it."""
+LINES_MAX: Final = 30
+"""Beyond this, optional parts such as the picture are left out."""
 DURATIONS_MAX: Final = 8
-PASSED_CHECKS_MAX: Final = 4
 NARROWEST: Final = 40
 TITLE_MIN: Final = 24
 """A title is not shortened below this many cells."""
@@ -85,6 +87,7 @@ _STYLES: Final = {
     "harness": "bold magenta",
 }
 _INCONCLUSIVE: Final = "bold yellow"
+_ROW_STYLES: Final = {"valid": "green", "violation": _FINDING, "inconclusive": "yellow", "untested": "yellow"}
 _ANSWER_STYLES: Final = {"valid": "green", "unknown": "yellow", "invalid": "bold red"}
 
 
@@ -111,7 +114,8 @@ def print_verdict(
     lines = list(writer.format_details()) if details else []
     lines += writer.lay_out(with_commands=with_commands)
     for line in lines:
-        if line.no_wrap is False:  # a command stays intact for copying; see `_start_command_line`
+        # The terminal wraps these itself. So a command stays intact for copying; see `_start_command_line`.
+        if line.no_wrap is False or console.width < NARROWEST:
             console.print(line, soft_wrap=True, no_wrap=True, overflow="ignore", crop=False)
         else:
             console.print(line, soft_wrap=False, no_wrap=True, overflow="crop", crop=True)
@@ -295,7 +299,9 @@ class _ReportWriter:
         wrapper = self._wrapper
 
         # These lines always appear.
-        head = self._format_head()
+        head = [*self._format_head(), *self._format_guarantees()]
+        if self._result.plan or self._result.faults:
+            head += wrapper.label("faults", count_faults_by_type(self._result.faults), max_lines=None)
         moments = _format_moments(story, wrapper)
         tail = self._format_findings() if story.groups else list(self._format_what_was_tested())
         tail += _format_cause(story, wrapper)
@@ -313,15 +319,17 @@ class _ReportWriter:
 
         # The others share the spare lines, in the order of their importance.
         summary = self._format_summary()
-        if not moments and spare >= len(summary):  # what held under which faults matters more than the picture
+        if not moments:  # nothing else describes the anomaly
             head += summary
             spare -= len(summary)
             summary = []
-        for extra in (self._format_checkers(), _format_log_line(story, wrapper), self._format_possible_states()):
+        for extra in (self._format_weakest(), _format_log_line(story, wrapper), self._format_possible_states()):
             if spare >= len(extra):
                 tail = extra + tail
                 spare -= len(extra)
-        picture = self._draw_picture()[:spare] if spare >= PICTURE_MIN else []
+        picture = self._draw_picture()
+        if len(picture) > spare:
+            picture = []  # a part of it would hide a leader or a fault
         spare -= len(picture)
         blocks = [block for block in (moments, picture, tail) if block]
         if spare >= len(summary) + len(blocks):  # with a blank line before each block
@@ -355,24 +363,36 @@ class _ReportWriter:
                 facts.pop()
         return [verdict, Text(wrapper.truncate("   ".join([title, *facts]), wrapper.width), "dim")]
 
+    def _format_guarantees(self) -> Iterator[Text]:
+        """Yield one row for each guarantee. On a narrow terminal, the detail wraps below the name."""
+        wrapper = self._wrapper
+        rows = self._story.guarantees
+        name_width = max((len(row.guarantee) for row in rows), default=0)
+        for row in rows:
+            sign = f" {ROW_GLYPHS[row.outcome].choose(unicode=wrapper.unicode)} "
+            if 2 * name_width + len(sign) < wrapper.width:
+                lead = wrapper.make_encodable(f"{sign}{row.guarantee.ljust(name_width)}  ")
+                lines = wrapper.wrap(lead, row.detail, max_lines=None)
+            else:
+                lines = wrapper.wrap(sign, f"{row.guarantee}  {row.detail}", max_lines=None)
+            lines[0].stylize(_ROW_STYLES[row.outcome], 0, len(sign) + len(row.guarantee))
+            yield from lines
+
     def _format_summary(self) -> list[Text]:
-        """Say what one client experienced, or what held, unless another line says the same."""
+        """Say what one client experienced, unless another line says the same."""
         story = self._story
-        if not story.groups and self._result.outcome in ("untested", "infrastructure", "harness"):
-            return []  # the headline and the reason say it all
+        if not story.groups:
+            return []
         if not story.summary or (story.moments and story.summary == story.conclusion):
             return []
         return self._wrapper.wrap("", story.summary)
 
-    def _format_checkers(self) -> list[Text]:
-        """Name the checkers that found something, and the weakest levels that they show to be broken."""
-        verdicts = self._result.verdicts
-        text = ", ".join(sanitize(verdict.checker, LABEL_LIMIT) for verdict in verdicts if verdict.answer == "invalid")
-        if not text:
+    def _format_weakest(self) -> list[Text]:
+        """Name the weakest violated levels, unless the rows of the guarantees name them."""
+        levels = find_weakest_broken(self._result.verdicts)
+        if {row.guarantee for row in self._story.guarantees}.issuperset(levels):
             return []
-        if levels := find_weakest_broken(verdicts):
-            text += f"; weakest known broken: {', '.join(levels)}"
-        return self._wrapper.label("checker", text, max_lines=2)
+        return self._wrapper.label("level", f"weakest known broken: {', '.join(levels)}", max_lines=2)
 
     def _format_possible_states(self) -> list[Text]:
         """Name the object's possible states when the story begins, if a checker has computed them."""
@@ -399,22 +419,17 @@ class _ReportWriter:
         text = ", ".join(group.text for group in groups)
         if len(groups) == 1 and groups[0].cause:
             text += f", {groups[0].cause}"
-        return self._wrapper.label("found", text, max_lines=2)
+        return self._wrapper.label("found", text, max_lines=None)
 
     def _format_what_was_tested(self) -> Iterator[Text]:
-        """For a run without findings, say what was looked for, what it has shown, and what it has not."""
+        """For a run without findings, say what it has shown, and what it has not."""
         result = self._result
         story = self._story
         label = self._wrapper.label
         if self._lacks_evidence():
             yield from self._format_gaps()
-        else:
-            checks = [f"{check.checker}: {check.summary}" for check in story.tested[:PASSED_CHECKS_MAX]]
-            yield from self._wrapper.label_list("checked", checks, max_lines=2)
         if shown := list_shown(result):
             yield from label("shown", " ".join(shown), max_lines=None)
-        elif result.plan and not result.claims:
-            yield from label("faults", summarize_faults(result), max_lines=1)
         if story.untested and not self._lacks_evidence():
             yield from label("limits", " ".join(story.untested), "yellow", max_lines=None)
         if result.outcome == "valid" and result.blind_spots:

@@ -23,7 +23,7 @@ from splitbrain.reports.story.calls import ClientCall, describe_call, label_call
 from splitbrain.reports.story.logs import LINES_MAX
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.strength import list_blind_spots, list_shown
-from splitbrain.reports.summary import format_fault_name, summarize_verdict
+from splitbrain.reports.summary import ROW_GLYPHS, format_fault_name, summarize_verdict
 from splitbrain.reports.text import format_duration, format_json, format_name, sanitize
 from splitbrain.reports.viewer.filters import OUTCOMES, match_line, parse_filter, select_operations
 from splitbrain.reports.viewer.loaded import LoadedRun
@@ -220,8 +220,8 @@ def _list_notes(run: LoadedRun) -> list[tuple[str, str]]:
     story = run.story
     notes = [("why", text) for text in (run.result.reason, run.result.truncated) if text]
     notes += [("found", group.text) for group in story.groups]
+    notes += [(ROW_GLYPHS[row.outcome].unicode, f"{row.guarantee}: {row.detail}") for row in story.guarantees]
     if not story.moments:
-        notes += [("checked", f"{check.checker}: {check.summary}") for check in story.tested]
         notes += [("shown", text) for text in list_shown(run.result)]
         notes += [("untested", text) for text in (*story.untested, *list_blind_spots(run.result))]
     return notes

@@ -1,0 +1,130 @@
+"""Builds one result row for each guarantee. Every report shows the same rows.
+
+    ✓ linearizability   All 6 keys are linearizable.
+    ✗ read-your-writes  2,535 violations in 4,546 reads.
+    – durability        Not checked.
+
+A row is valid only if its checker found nothing, and the run has the evidence that the guarantee was tested.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from splitbrain.harness.verdicts.anomalies import describe_count_limit, sort_worst_first
+from splitbrain.harness.verdicts.guarantees import (
+    OBJECTS,
+    STRICT,
+    TRANSACTIONS,
+    find_covering,
+    find_tested,
+    is_isolation_level,
+    level_of,
+)
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import FAILED, Verdict
+from splitbrain.reports.story.structure import GuaranteeRow, RowOutcome
+from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, sanitize
+
+_ORDER: Final = {name: position for position, name in enumerate(OBJECTS)}
+
+
+def list_guarantee_rows(result: Result) -> tuple[GuaranteeRow, ...]:
+    """List the guarantees that the plan names, then the others that were checked, then those that were left out."""
+    requested = _list_requested(result)
+    level = next(filter(is_isolation_level, requested), "") or str(result.plan.get("level") or "")
+
+    def name_row(guarantee: str) -> str:
+        return level if guarantee == TRANSACTIONS and level else guarantee
+
+    verdicts: dict[str, list[Verdict]] = {name_row(name): [] for name in requested}
+    for guarantee, verdict in _list_checked(result, requested):
+        verdicts.setdefault(name_row(guarantee), []).append(verdict)
+
+    rows = []
+    for name, own in verdicts.items():
+        deciding = sort_worst_first(tuple(own or _find_substitutes(name, result)))
+        rows.append(_build_row(name, deciding[0] if deciding else None, result))
+    rows += [_build_row(name, None, result) for name in map(name_row, result.unchecked) if name not in verdicts]
+    return tuple(rows)
+
+
+def _list_requested(result: Result) -> list[str]:
+    names = result.plan.get("check") or result.plan.get("promises")
+    return list(map(str, names)) if isinstance(names, list | tuple) else []
+
+
+def _list_checked(result: Result, requested: list[str]) -> Iterator[tuple[str, Verdict]]:
+    """Yield each guarantee with the verdict, or the part of one, that is about it."""
+    for verdict in result.verdicts:
+        is_requested = verdict.checker in requested
+        if not is_requested and not _gets_row(verdict):
+            continue
+        if is_requested or verdict.checker in verdict.guarantees or not verdict.guarantees:
+            names = [verdict.checker]
+        elif TRANSACTIONS in verdict.guarantees:
+            names = [TRANSACTIONS]  # and not a row for each isolation level
+        else:
+            names = sorted(verdict.guarantees, key=lambda name: (_ORDER.get(name, len(_ORDER)), name))
+        # If a verdict was withdrawn, its parts still have their answers.
+        parts = {} if verdict.answer == "unknown" else {part.checker: part for part in verdict.parts}
+        for name in dict.fromkeys([*names, *(name for name in requested if name in parts)]):
+            yield name, parts.get(name, verdict)
+
+
+def _gets_row(verdict: Verdict) -> bool:
+    """A check of the run itself, such as that of the logs, gets a row only if it did not pass."""
+    if verdict.answer == "valid":
+        return bool(verdict.guarantees)
+    return verdict.answer == "invalid" or verdict.role == "guarantee"
+
+
+def _find_substitutes(name: str, result: Result) -> Iterator[Verdict]:
+    """Yield the verdicts that decide a guarantee which has no checker of its own in this run."""
+    level = level_of(str(result.plan.get("level"))) or STRICT
+    for verdict in result.verdicts:
+        implied, _ = find_tested(verdict.guarantees, level)
+        if verdict.role != "guarantee" or name not in implied:
+            continue
+        # The violation of a stronger guarantee says nothing about a weaker one.
+        if verdict.answer != "invalid" or find_covering(list(verdict.guarantees), [name]):
+            yield verdict
+
+
+def _build_row(name: str, verdict: Verdict | None, result: Result) -> GuaranteeRow:
+    label = sanitize(name, LABEL_LIMIT)
+    if verdict is None:
+        return GuaranteeRow(guarantee=label, outcome="untested", detail="Not checked.")
+    outcome, detail = _explain(name, verdict, result)
+    return GuaranteeRow(
+        guarantee=label,
+        outcome=outcome,
+        detail=sanitize(detail, SENTENCE_LIMIT),
+        checker=sanitize(verdict.checker, LABEL_LIMIT),
+    )
+
+
+def _explain(name: str, verdict: Verdict, result: Result) -> tuple[RowOutcome, str]:
+    answer = verdict.guarantees.get(name, verdict.answer)
+    if answer == "invalid":
+        limit = describe_count_limit(verdict)
+        detail = f"{verdict.summary} {limit.capitalize()}." if limit else verdict.summary
+        # A fault that voids all guarantees, for example, leaves the anomalies but not the violation.
+        return "violation" if result.outcome == "violation" else "inconclusive", detail
+    if answer == "unknown":
+        return "inconclusive", f"Inconclusive: {verdict.reason or verdict.summary}"
+
+    for gap in result.gaps:
+        if name in gap.guarantees:
+            return "untested", f"Not tested. {gap.detail}"
+    if result.outcome in FAILED:
+        return "untested", "Not tested: the run failed."
+    if result.outcome == "untested" or any(not gap.is_tolerated for gap in result.gaps):
+        return "untested", "Not tested: no violation, but too little evidence."
+    for claim in result.claims:
+        if claim.name == name and claim.shown:
+            return "valid", claim.shown
+    if name == verdict.checker or name in verdict.guarantees or is_isolation_level(name):
+        return "valid", verdict.summary
+    return "valid", f"Follows from {verdict.checker}."
