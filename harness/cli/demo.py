@@ -1,4 +1,4 @@
-"""`splitbrain demo`: show that splitbrain catches a broken system, and does not accuse a correct one."""
+"""`splitbrain demo`: show that splitbrain catches a broken system, and passes a correct one."""
 
 from __future__ import annotations
 
@@ -19,12 +19,17 @@ COMMANDS: Final = {
     "anomalies": "reproduce published anomalies, on Docker",
 }
 MODULES: Final = {"anomalies": "known_anomalies"}
-FAULTS: Final = "--on sim --nemesis partition --target leader --time-limit 30 --seed 11"
+JOB: Final = "--nemesis partition,clock-skew --check linearizability,read-your-writes,monotonic-reads"
+SCHEDULE: Final = "--target leader --seed 1"
 RUNS: Final[tuple[tuple[str, Outcome, str], ...]] = (
-    ("quorum", "valid", "the leader is cut off again and again; a majority acknowledges"),
-    ("async", "violation", "the same faults; the leader alone acknowledges, which must fail"),
+    ("", "valid", "quorum replication and linearizable reads, which must pass"),
+    (
+        "--replication async --read follower",
+        "violation",
+        "asynchronous replication and follower reads, which must fail",
+    ),
 )
-"""For each run: its --replication, the outcome that it must have, and its heading."""
+"""For each run: the options of the store, the outcome that it must have, and its heading."""
 
 
 def build_parser() -> Parser:
@@ -33,9 +38,11 @@ def build_parser() -> Parser:
     parser = Parser(
         prog="splitbrain demo",
         usage="splitbrain demo [anomalies] [OPTIONS]",
-        description="Make two simulated runs: one is valid, and one finds a violation.",
+        description="Test a leader-follower store under partitions and clock skew. One configuration passes, and a"
+        " weaker one is caught.",
         epilog="\n".join(["a longer demonstration, with its own --help:", *lines]),
     )
+    parser.add_argument("--on", choices=("sim", "docker"), default="sim", help="where nodes run (default: sim)")
     arguments.add_store(parser)
     return parser
 
@@ -48,11 +55,13 @@ def main(argv: Sequence[str]) -> int:
     parser = build_parser()
     parser.add_argument("name", nargs="?", choices=COMMANDS, metavar="NAME", help="anomalies, see below")
     args = parser.parse_args(argv)
-    if args.name:  # it came after --store
-        return main([args.name, "--store", str(args.store)])
+    if args.name:  # it came after an option
+        others = list(argv)
+        others.remove(args.name)
+        return main([args.name, *others])
     store_option = ["--store", str(args.store)] if args.store else []
-    for number, (replication, outcome, heading) in enumerate(RUNS, 1):
-        words = [*FAULTS.split(), "--replication", replication, *store_option]
+    for number, (settings, outcome, heading) in enumerate(RUNS, 1):
+        words = ["--on", args.on, *JOB.split(), *SCHEDULE.split(), *settings.split(), *store_option]
         sys.stdout.write(f"── {number} of {len(RUNS)}: {heading}\nsplitbrain run {shlex.join(words)}\n")
         sys.stdout.flush()
         code = run.main(words)
@@ -62,8 +71,8 @@ def main(argv: Sequence[str]) -> int:
             raise SplitbrainError(f"The outcome of this run should have been {outcome!r}, but it exited with {code}.")
         sys.stdout.write("\n")
     page = open_run(latest_run(args.store or default_store())).report_path
-    sys.stdout.write("Both came out as they should: the first kept its promises, the second broke them\n")
-    sys.stdout.write(f"and was caught. The page of the second run:\n{page}\n")
+    sys.stdout.write("As expected, the first configuration passed and the second was caught.\n")
+    sys.stdout.write(f"The HTML report of the second run:\n{page}\n")
     return 0
 
 
