@@ -123,6 +123,8 @@ def _describe_damage(verdict: Verdict) -> str:
     if "acknowledged_writes" in counts:
         plus = "+" if counts.get("lost_is_lower_bound") else ""  # "at least" would not fit
         return f"{anomalies}{plus} of {format_number(counts['acknowledged_writes'])} writes"
+    if verdict.parts:  # one read can violate several of them
+        return format_count(counts["anomalies"], "violation")
     if "reads" in counts:
         return f"{anomalies} of {format_number(counts['reads'])} reads"
     return f"{anomalies} reads"

@@ -73,7 +73,7 @@ function readFaultFamily(path) {
   const ctx = tile.getContext("2d");
   ctx.strokeStyle = colour;
   ctx.stroke(new Path2D(path.getAttribute("d")));
-  return { pattern: ctx.createPattern(tile, "repeat"), tint: `${colour}26` }; // 15 % opaque
+  return { colour, pattern: ctx.createPattern(tile, "repeat"), tint: `${colour}26` }; // 15 % opaque
 }
 
 /** A pattern of diagonal lines. */
@@ -232,11 +232,11 @@ function renderOverview(state) {
     const left = toX(fault.start);
     ctx.fillRect(left, 0, Math.max(1, toX(fault.stop ?? model.last) - left), OVERVIEW);
   }
-  drawActivity(state, ctx);
   ctx.fillStyle = palette.bad;
   for (const anomaly of model.allAnomalies) {
-    if (anomaly.row >= 0) ctx.fillRect(toX(model.start[anomaly.row]) - 1, 0, 2, OVERVIEW / 3);
+    if (anomaly.row >= 0) ctx.fillRect(toX(model.start[anomaly.row]) - 1, 0, 2, OVERVIEW);
   }
+  drawActivity(state, ctx);
   return canvas;
 }
 

@@ -17,8 +17,12 @@ function drawNode(state, ctx, node, top) {
     for (const trouble of node.troubles ?? []) {
       const [left, right] = findEdges(state, trouble);
       if (right < left || hiddenIds.has(trouble.fault)) continue;
-      ctx.fillStyle = palette.families[trouble.family ?? "other"].pattern;
+      const { colour, pattern } = palette.families[trouble.family ?? "other"];
+      ctx.fillStyle = pattern;
       ctx.fillRect(left, top + 1, right - left, nodeHeight - 1);
+      ctx.strokeStyle = colour; // a leader's bar hides most of the pattern
+      ctx.lineWidth = 1;
+      ctx.strokeRect(left + 0.5, top + 1.5, right - left - 1, nodeHeight - 2);
     }
     for (const role of node.roles ?? []) drawRole(state, ctx, role, middle);
     for (const trouble of node.troubles ?? []) {
