@@ -10,6 +10,7 @@ from typing import get_args
 
 import msgspec
 
+from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.harness.base import plugin_files
@@ -33,7 +34,7 @@ def accept_verdict(returned: object, info: CheckerInfo) -> Verdict:
     elif returned.answer == "valid" and returned.anomalies:
         mistake = 'answered "valid", but lists anomalies'
     else:
-        return with_facts(returned, info)
+        return with_facts(with_anomalies(returned, returned.anomalies), info)
     return _build_bug_verdict(info, f"the checker {mistake}. That is a bug in the checker {info.name}.")
 
 

@@ -343,7 +343,7 @@ class _SessionJudge:
             # Every guarantee presupposes INTEGRITY and WRITE_ORDER, so it falls with them.
             broken = [other for other in by_guarantee if other in (INTEGRITY, WRITE_ORDER) or name in other.split("+")]
             if broken:
-                yield build_part_verdict(name, "invalid", summary=f"See {', '.join(broken)}.")
+                yield build_part_verdict(name, "invalid", summary=f"Follows from the violation of {', '.join(broken)}.")
             else:
                 yield build_part_verdict(name, "valid", summary=f"It held; judged by {self.rules.definition}.")
 
@@ -365,8 +365,17 @@ class _SessionJudge:
                 if wrong:
                     broken[rules] = wrong
             if broken:
-                return broken
+                return broken if size else broken | self._find_stale_reads()
         return {self.rules: findings}
+
+    def _find_stale_reads(self) -> dict[Rules, Findings]:
+        """Find the reads that are stale by their own session alone. One cycle of writes must not hide them all."""
+        stale = {}
+        for guarantee in (RYW, MR):
+            rules = Rules.of((guarantee,), self.rules.definition)
+            if guarantee in self.rules and len(reads := likely_order.find_stale_reads(self.trace, rules)):
+                stale[rules] = Findings(stale=reads.tolist())
+        return stale
 
 
 class _CausalJudge(_SessionJudge):

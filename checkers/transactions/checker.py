@@ -25,6 +25,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Final
 
+import msgspec
 import numpy as np
 
 from splitbrain.checkers.certificates.transactions import EVENTS_PER_S, verify_transactions
@@ -219,7 +220,8 @@ class _IsolationJudge:
 
         unlisted = [(name, index) for rule, name in names.items() for index in facts.unlisted[rule]]
         cycle_count = len(result.anomalies) - len(findings)
-        return self._build_verdict(result, unlisted, is_complete=cycle_count < min(COMPONENTS_MAX, CYCLES_MAX))
+        verdict = self._build_verdict(result, unlisted, is_complete=cycle_count < min(COMPONENTS_MAX, CYCLES_MAX))
+        return msgspec.structs.replace(verdict, level=self.requested_level.name)
 
     def _select_findings(self) -> list[StepAnomaly]:
         """Return the findings of `Facts` that break the level, and that hold for a history like this one."""

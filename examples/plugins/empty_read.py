@@ -39,7 +39,7 @@ class NeverEmpty:
             checker=self.info.name,
             answer="invalid" if anomalies else "valid",
             summary=f"{len(first_writes)} keys were written, and {len(anomalies)} reads found one of them empty.",
-            anomalies=tuple(anomalies[:100]),
+            anomalies=tuple(anomalies),  # all of them: reports list a hundred, and count and plot the rest
             counts={"anomalies": len(anomalies)},
         )
 

@@ -91,7 +91,7 @@ class NoTicketTwice:
             checker=self.info.name,
             answer="invalid" if anomalies else "valid",
             summary=f"{len(owners)} tickets were drawn, {len(anomalies)} of them again.",
-            anomalies=tuple(anomalies[:100]),  # nobody reads more, and the counts have the total
+            anomalies=tuple(anomalies),  # all of them: reports list a hundred, and count and plot the rest
             counts={"tickets": len(owners), "anomalies": len(anomalies)},
         )
 

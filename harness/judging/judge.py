@@ -132,7 +132,8 @@ def _sum_up_run(history: History, verdicts: Sequence[Verdict], run: RunFacts) ->
     errors = find_commonest(recorded.errors)
     verdicts.append(outcome.sum_up_claims(claims, errors, recorded))
 
-    decision = outcome.decide_outcome(verdicts)
+    untested = {name for claim in claims for gap in claim.gaps for name in gap.guarantees}
+    decision = outcome.decide_outcome(verdicts, untested=untested)
     title = outcome.format_title(plan)
     return msgspec.structs.replace(
         outcome.build_result(history, verdicts, decision, title, recorded.faults, planned_kinds=plan.nemesis),

@@ -11,7 +11,7 @@ The first of these that applies is the outcome:
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
@@ -107,8 +107,13 @@ def sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], run: Re
     return Verdict(checker=name, answer="valid", summary=summary, counts=counts, role="coverage")
 
 
-def decide_outcome(verdicts: Sequence[Verdict], why_untested: str = "") -> Decision:
-    """Combine the verdicts. `why_untested` says why a history without claims proves nothing, or is ""."""
+def decide_outcome(verdicts: Sequence[Verdict], why_untested: str = "", untested: Collection[str] = ()) -> Decision:
+    """Combine the verdicts.
+
+    Args:
+        why_untested: Why a history without claims proves nothing, or "".
+        untested: Guarantees that lack evidence. The headline does not name them beside those that have it.
+    """
     invalid = [verdict for verdict in verdicts if verdict.answer == "invalid"]
     if invalid:
         return Decision(outcome="violation", clause=_describe_broken_guarantees(invalid))
@@ -130,7 +135,8 @@ def decide_outcome(verdicts: Sequence[Verdict], why_untested: str = "") -> Decis
     if not confirmed:
         reason = "The checkers that ran only measure."
         return Decision(outcome="untested", clause="No guarantee was checked", reason=reason)
-    return Decision(outcome="valid", clause=f"{_format_guarantees(confirmed)} held")
+    tested = [name for name in confirmed if name not in untested]
+    return Decision(outcome="valid", clause=f"{_format_guarantees(tested or confirmed)} held")
 
 
 def decide_rest(result: Result) -> Decision:
@@ -277,7 +283,7 @@ def write_run_headline(
     """State the outcome of a run, and then what the run did not test."""
     sentences = [_describe_outcome(decision, faults)]
     if decision.outcome == "valid":
-        caveats = dict.fromkeys(gap.caveat for claim in claims for gap in claim.gaps if gap.caveat)
+        caveats = [gap.caveat for claim in claims for gap in claim.gaps if gap.caveat]
         sentences += [f"{caveat.capitalize()}." for caveat in caveats]
     if unchecked:
         verb = "was" if len(unchecked) == 1 else "were"

@@ -191,8 +191,7 @@ def _count_kind(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) 
         at_least = False
     else:
         count = len(anomalies) + len(verdict.unlisted.get(kind.name, ()))
-        has_only_first_of_each_key = verdict.per_key and kind.witness != "other"
-        at_least = has_only_first_of_each_key or _is_incomplete(verdict)
+        at_least = verdict.per_key or _is_incomplete(verdict)
     if verdict.counts.get(kind.lower_bound):
         at_least = True
 

@@ -244,6 +244,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
         role: What the answer means for the outcome: "guarantee", "advisory", "measure" or "coverage".
         guarantees: The answer for each guarantee that was judged, the most general one first.
         title: What was judged, in words; "" if the names of the guarantees say it.
+        level: The isolation level that was checked; "" if the verdict is not about one.
         definition: By which definition it was judged, in words, where there are several.
         shared_order: Whether that definition asks for one order of writes for all sessions.
         per_key: Whether each key was judged by itself, with at most one anomaly.
@@ -274,6 +275,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     undecided_keys: tuple[Any, ...] = ()
     kinds: tuple[AnomalyKind, ...] = ()
     symptoms: tuple[Symptom, ...] = ()
+    level: str = ""
     unlisted: dict[str, tuple[int, ...]] = msgspec.field(default_factory=dict)
 
 

@@ -21,7 +21,7 @@ from xml.etree import ElementTree
 
 from splitbrain.harness.base import plugin_files
 from splitbrain.harness.base.words import format_number
-from splitbrain.harness.verdicts.anomalies import count_anomalies, list_anomalies
+from splitbrain.harness.verdicts.anomalies import count_anomalies
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import FAILED, Anomaly, Verdict, flatten_verdicts
 from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
@@ -62,7 +62,7 @@ def render_junit(result: Result, story: Story | None = None) -> bytes:
     for row in rows:
         case = _add_case(suite, result, row.guarantee)
         if row.outcome == "violation":
-            _add_failure(case, result, by_checker[row.checker], story)
+            _add_failure(case, by_checker[row.checker], story)
         elif row.outcome == "inconclusive":
             ElementTree.SubElement(case, "error", type="undecided", message=row.detail).text = row.detail
         elif row.outcome == "untested":
@@ -142,7 +142,7 @@ def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdi
     case = _add_case(suite, result, verdict.checker)
     summary = summarize_verdict(verdict)
     if verdict.answer == "invalid":
-        _add_failure(case, result, verdict, story)
+        _add_failure(case, verdict, story)
     elif verdict.answer == "unknown":
         message = sanitize(summary or "undecided")
         if verdict.role == "advisory":
@@ -156,11 +156,9 @@ def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdi
             ElementTree.SubElement(case, "system-out").text = summary
 
 
-def _add_failure(case: ElementTree.Element, result: Result, verdict: Verdict, story: Story | None) -> None:
+def _add_failure(case: ElementTree.Element, verdict: Verdict, story: Story | None) -> None:
     """Describe a violation by the story, if that is about this checker, and by the checker's anomalies."""
-    anomalies = [numbered.anomaly for numbered in list_anomalies(result) if numbered.verdict is verdict][
-        :_ANOMALIES_MAX
-    ]
+    anomalies = [anomaly for part in flatten_verdicts([verdict]) for anomaly in part.anomalies][:_ANOMALIES_MAX]
     summary = summarize_verdict(verdict)
     kind = anomalies[0].name if anomalies else "violation"
     message = anomalies[0].sentence if anomalies else summary

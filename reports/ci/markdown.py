@@ -15,8 +15,9 @@ from typing import Final
 from splitbrain.harness.base import plugin_files
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history.circumstances import PHASES
-from splitbrain.harness.verdicts.anomalies import list_anomalies, merge_symptoms, sort_worst_first
+from splitbrain.harness.verdicts.anomalies import count_anomalies, list_anomalies, sort_worst_first
 from splitbrain.harness.verdicts.result import FaultEvidence, Result
+from splitbrain.harness.verdicts.verdict import Verdict
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.guarantees import list_guarantee_rows
 from splitbrain.reports.story.structure import AnomalyGroup
@@ -77,8 +78,9 @@ def _render_paragraphs(result: Result, story: Story | None) -> Iterator[str]:
         if note:
             yield f"> **Note:** {_clean(note, 600)}"
     yield from _render_anomalies(result, story)
-    if result.verdicts:
-        yield _render_details("Checkers", _render_checkers(result))
+    checkers_with_rows = {row.checker for row in rows}
+    if others := tuple(verdict for verdict in result.verdicts if verdict.checker not in checkers_with_rows):
+        yield _render_details("Other checkers", _render_checkers(others))
     if result.faults:
         yield _render_faults(result.faults)
     if result.coverage:
@@ -112,7 +114,8 @@ def _render_anomalies(result: Result, story: Story | None) -> Iterator[str]:
         key = "" if anomaly.key is None else f" key {escape_markdown(format_name(anomaly.key))}:"
         lines.append(f"{numbered.number}. **{guarantee}**{key} {_clean(anomaly.sentence, 2000)}")
     yield "\n".join(lines)
-    omitted = sum(finding.count for finding in merge_symptoms(result)) - len(numbered_anomalies)
+    counts = map(count_anomalies, result.verdicts) if story is None else (group.count for group in story.groups)
+    omitted = sum(counts) - len(numbered_anomalies)
     if omitted > 0:
         yield f"and {format_count(omitted, 'more anomaly', 'more anomalies')}"
 
@@ -126,9 +129,9 @@ def _describe_group(group: AnomalyGroup) -> str:
     return text
 
 
-def _render_checkers(result: Result) -> str:
+def _render_checkers(verdicts: tuple[Verdict, ...]) -> str:
     rows = []
-    for verdict in sort_worst_first(result.verdicts):
+    for verdict in sort_worst_first(verdicts):
         answer = f"{ANSWER_GLYPHS[verdict.answer].unicode} {verdict.answer}"
         rows.append((answer, sanitize(verdict.checker, LABEL_LIMIT), summarize_verdict(verdict)))
     return _render_table(("", "checker", "what it says"), rows)

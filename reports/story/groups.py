@@ -118,7 +118,7 @@ def with_parts(
     verb = "acknowledged" if kind.witness == "lost change" else "answered"
     parts = [_make_part(verb, circumstance, calls) for circumstance, calls in by_circumstance.items()]
     cause = ""
-    if _is_known_in_full(group, kind, len(all_calls)):
+    if len(all_calls) == group.count:  # the cause describes those that are counted; see `with_counterexample`
         opening = verb if len(all_calls) == 1 else f"all {verb}"
         cause = _describe_common_cause(opening, list(by_circumstance))
     return msgspec.structs.replace(
@@ -139,17 +139,6 @@ def with_counterexample(group: AnomalyGroup, call: ClientCall, nodes: Mapping[st
     if not group.cause or _find_circumstance(call, nodes.get(call.node)).condition in CAUSES:
         return group
     return msgspec.structs.replace(group, cause="")
-
-
-def _is_known_in_full(group: AnomalyGroup, kind: AnomalyKind, known_count: int) -> bool:
-    """Whether enough of a group's anomalies are known in detail to name a cause for "all" of them."""
-    if known_count != group.count:
-        return False
-    if kind.is_lost_write:
-        return True  # even if there are "at least" so many, these are all that are known
-    if kind.witness == "missed change":
-        return True  # they are counted once per key, and the cause describes those; see `with_counterexample`
-    return not group.at_least
 
 
 def _count_by_time(calls: Iterable[ClientCall], end_ns: int) -> tuple[int, ...]:

@@ -15,8 +15,8 @@ from typing import Final
 from splitbrain.harness.verdicts.anomalies import describe_count_limit, sort_worst_first
 from splitbrain.harness.verdicts.guarantees import (
     OBJECTS,
+    OF_SESSIONS,
     STRICT,
-    TRANSACTIONS,
     find_covering,
     find_tested,
     is_isolation_level,
@@ -33,20 +33,15 @@ _ORDER: Final = {name: position for position, name in enumerate(OBJECTS)}
 def list_guarantee_rows(result: Result) -> tuple[GuaranteeRow, ...]:
     """List the guarantees that the plan names, then the others that were checked, then those that were left out."""
     requested = _list_requested(result)
-    level = next(filter(is_isolation_level, requested), "") or str(result.plan.get("level") or "")
-
-    def name_row(guarantee: str) -> str:
-        return level if guarantee == TRANSACTIONS and level else guarantee
-
-    verdicts: dict[str, list[Verdict]] = {name_row(name): [] for name in requested}
+    verdicts: dict[str, list[Verdict]] = {name: [] for name in requested}
     for guarantee, verdict in _list_checked(result, requested):
-        verdicts.setdefault(name_row(guarantee), []).append(verdict)
+        verdicts.setdefault(guarantee, []).append(verdict)
 
     rows = []
     for name, own in verdicts.items():
         deciding = sort_worst_first(tuple(own or _find_substitutes(name, result)))
         rows.append(_build_row(name, deciding[0] if deciding else None, result))
-    rows += [_build_row(name, None, result) for name in map(name_row, result.unchecked) if name not in verdicts]
+    rows += [_build_row(name, None, result) for name in result.unchecked if name not in verdicts]
     return tuple(rows)
 
 
@@ -61,14 +56,15 @@ def _list_checked(result: Result, requested: list[str]) -> Iterator[tuple[str, V
         is_requested = verdict.checker in requested
         if not is_requested and not _gets_row(verdict):
             continue
-        if is_requested or verdict.checker in verdict.guarantees or not verdict.guarantees:
+        if verdict.level and not is_requested:  # the plan may name the level by a synonym
+            names = [name for name in requested if level_of(name) == level_of(verdict.level)] or [verdict.level]
+        elif is_requested or not verdict.guarantees:
             names = [verdict.checker]
-        elif TRANSACTIONS in verdict.guarantees:
-            names = [TRANSACTIONS]  # and not a row for each isolation level
         else:
             names = sorted(verdict.guarantees, key=lambda name: (_ORDER.get(name, len(_ORDER)), name))
-        # If a verdict was withdrawn, its parts still have their answers.
-        parts = {} if verdict.answer == "unknown" else {part.checker: part for part in verdict.parts}
+        parts = {}
+        if verdict.answer != "unknown":  # the parts of a withdrawn verdict still have their answers
+            parts = {guarantee: part for part in verdict.parts for guarantee in part.guarantees}
         for name in dict.fromkeys([*names, *(name for name in requested if name in parts)]):
             yield name, parts.get(name, verdict)
 
@@ -82,10 +78,11 @@ def _gets_row(verdict: Verdict) -> bool:
 
 def _find_substitutes(name: str, result: Result) -> Iterator[Verdict]:
     """Yield the verdicts that decide a guarantee which has no checker of its own in this run."""
-    level = level_of(str(result.plan.get("level"))) or STRICT
+    if name in OF_SESSIONS:
+        return  # nothing shows that sessions moved between replicas
     for verdict in result.verdicts:
-        implied, _ = find_tested(verdict.guarantees, level)
-        if verdict.role != "guarantee" or name not in implied:
+        guarantees, levels = find_tested(verdict.guarantees, level_of(verdict.level) or STRICT)
+        if verdict.role != "guarantee" or name not in guarantees | levels:
             continue
         # The violation of a stronger guarantee says nothing about a weaker one.
         if verdict.answer != "invalid" or find_covering(list(verdict.guarantees), [name]):
@@ -113,7 +110,7 @@ def _explain(name: str, verdict: Verdict, result: Result) -> tuple[RowOutcome, s
         # A fault that voids all guarantees, for example, leaves the anomalies but not the violation.
         return "violation" if result.outcome == "violation" else "inconclusive", detail
     if answer == "unknown":
-        return "inconclusive", f"Inconclusive: {verdict.reason or verdict.summary}"
+        return "inconclusive", verdict.reason or verdict.summary
 
     for gap in result.gaps:
         if name in gap.guarantees:
@@ -127,4 +124,4 @@ def _explain(name: str, verdict: Verdict, result: Result) -> tuple[RowOutcome, s
             return "valid", claim.shown
     if name == verdict.checker or name in verdict.guarantees or is_isolation_level(name):
         return "valid", verdict.summary
-    return "valid", f"Follows from {verdict.checker}."
+    return "valid", f"Follows from {verdict.level or verdict.checker}."

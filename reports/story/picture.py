@@ -236,15 +236,15 @@ def draw_story(story: Story, width: int, signs: Signs = UNICODE) -> list[Text]:
     timed = is_timed(story)
     nodes = _choose_nodes(story)
     clients = _choose_clients(story)
-    name_width = _fit_name_width(nodes, [*clients, *_list_fault_names(nodes)])
+    involved = (nodes or [row for row in story.nodes if row.place]) if timed else []
+    fault_names = [row.name for row in _draw_faults(involved, axis, signs)]
+    name_width = _fit_name_width(nodes, [*clients, *fault_names])
     axis = Axis.of(axis.times, width - name_width - NAME_PADDING)
 
     node_rows = [_draw_node(row, axis, signs) for row in nodes]
     client_rows = [_draw_client(client, story.operations, axis, signs, timed) for client in clients]
     rows = [_draw_ruler(story, axis, signs, timed), *node_rows[:1], *client_rows, *node_rows[1:]]
-    if timed:
-        involved = nodes or [row for row in story.nodes if row.place]
-        rows += _draw_faults(involved, axis, signs)
+    rows += _draw_faults(involved, axis, signs)
     return [row.render(name_width, signs) for row in rows]
 
 

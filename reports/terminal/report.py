@@ -379,9 +379,9 @@ class _ReportWriter:
             yield from lines
 
     def _format_summary(self) -> list[Text]:
-        """Say what one client experienced, unless another line says the same."""
+        """Say what one client experienced, or what held in a history file, unless another line says the same."""
         story = self._story
-        if not story.groups:
+        if not story.groups and (self._result.plan or self._result.outcome == "untested"):
             return []
         if not story.summary or (story.moments and story.summary == story.conclusion):
             return []

@@ -32,7 +32,7 @@ DIMENSIONS: Final[dict[str, tuple[Setting, ...]]] = {
     "replication": ("quorum", "sync", "async"),
     "election": ("raft", "paxos", "none"),
     "lease": ("off", "monotonic", "wall"),
-    "read": ("auto", "leader", "lease", "leader-local", "follower", "session", "bounded"),
+    "read": ("auto", "lease", "leader-local", "follower", "session", "bounded"),  # auto includes leader reads
     "fsync": ("always", "interval", "never"),
     "fencing": (True, False),
 }

@@ -81,8 +81,7 @@ def read_truth(run: Path) -> Truth:
         elif event["type"] == "ok" and (event["process"], event["f"]) in running:
             pairs.append((running[event["process"], event["f"]], event))
     writes = [(call, response) for call, response in pairs if call["f"] == "write"]
-    final_index = next(event["index"] for event in events if event["f"] == "final-reads")
-    stale, hops = _follow_sessions(pairs, final_index)
+    stale, hops = _follow_sessions(events, pairs)
     return Truth(_read_elections(run, writes), writes, _read_faults(pairs), stale, hops, events[-1]["time"])
 
 
@@ -100,8 +99,15 @@ def _read_faults(pairs: list[tuple[Json, Json]]) -> list[Fault]:
     return list(faults.values())
 
 
-def _follow_sessions(pairs: list[tuple[Json, Json]], final_index: int) -> tuple[dict[str, list[Json]], Counter[str]]:
-    """A read is stale if the store gave it an older version than the session had written, or read, on that key."""
+def _follow_sessions(events: list[Json], pairs: list[tuple[Json, Json]]) -> tuple[dict[str, list[Json]], Counter[str]]:
+    """A read is stale if its session had written, or read, a newer write of that key.
+
+    A write is newer if it has a higher version, or if it began after the other had been acknowledged.
+    """
+    acknowledged_at = {call["value"]: response["index"] for call, response in pairs if call["f"] == "write"}
+    began_at = {event["value"]: event["index"] for event in events if event["f"] == "write" and "type" not in event}
+    final_index = next(event["index"] for event in events if event["f"] == "final-reads")
+    latest_begin = {}
     stale: dict[str, list[Json]] = {"read-your-writes": [], "monotonic-reads": []}
     hops = Counter[str]()
     newest = {}
@@ -113,10 +119,12 @@ def _follow_sessions(pairs: list[tuple[Json, Json]], final_index: int) -> tuple[
             earlier = (call["process"], call["key"], f)
             if call["f"] == "read" and earlier in newest:
                 hops[guarantee] += call["index"] < final_index and response["node"] != last_node[earlier]
-                if response["version"] < newest[earlier]:
+                is_older = acknowledged_at.get(response.get("value"), len(events)) < latest_begin[earlier]
+                if is_older or response["version"] < newest[earlier]:
                     stale[guarantee].append(call)
         own = (call["process"], call["key"], call["f"])
         newest[own] = max(response["version"], newest.get(own, []))
+        latest_begin[own] = max(began_at.get(response.get("value"), -1), latest_begin.get(own, -1))
         last_node[own] = response["node"]
     return stale, hops
 

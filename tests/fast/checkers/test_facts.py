@@ -200,7 +200,7 @@ def structure_of(history, checkers):
         "groups": [replace(group, checker="") for group in story.groups],
         "moments": story.moments,
         "has a conclusion": bool(story.conclusion),
-        "passed": len(story.tested),
+        "rows": sorted(row.outcome for row in story.guarantees),
         "page": re.findall(r"<(\w+)", page_without_scripts),
         "junit": re.findall(rb"<(\w+)", render_junit(result, story)),
     }

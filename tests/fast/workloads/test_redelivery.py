@@ -35,7 +35,7 @@ def list_events(steps):
     [
         ([PUT, GOT, GOT, EMPTY], "--model total-queue", 0, "1 came again, which is allowed"),
         ([PUT, GOT, GOT, EMPTY], "--promises at-least-once", 0, "1 came again, which is allowed"),
-        ([PUT, GOT, GOT, EMPTY], "--promises exactly-once", 1, "add --promises at-least-once"),
+        ([PUT, GOT, GOT, EMPTY], "--promises exactly-once", 1, "add --check at-least-once"),
         ([PUT, EMPTY, GOT], "--promises at-least-once", 0, "none twice"),
         ([PUT, EMPTY], "--promises at-least-once", 1, "An acknowledged element was lost"),
         ([PUT, EMPTY, ("enqueue", 2), ("dequeue", 2)], "--promises at-least-once", 2, "was not drained at the end"),

@@ -16,7 +16,7 @@ from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.history.servers import NOT_LISTENING
 from splitbrain.harness.judging.run_facts import find_log_checkers, read_servers
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.promises import find_untested_promises
+from splitbrain.harness.runs.promises import find_judged, find_untested_promises
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.verdicts.verdict import Verdict
@@ -91,6 +91,7 @@ class RunCopy:
             plan=self.test.plan,
             servers=read_servers(self.run),
             unread_logs=unread,
+            checked=find_judged(self.test),
             untested_promises=untested,
             caveats=self.caveats,
         )
@@ -243,7 +244,7 @@ def test_the_undamaged_run_shows_every_claim(valid_run, tmp_path):
     assert result.outcome == "valid"
     assert result.gaps == []
     assert result.claims == valid_run.result.claims
-    assert {claim.name for claim in result.claims if claim.shown} == NEEDS.keys() - {"plan", "upgrade"}
+    assert {claim.name for claim in result.claims if claim.shown} == NEEDS.keys() - {"plan", "sessions", "upgrade"}
 
 
 def list_needs():

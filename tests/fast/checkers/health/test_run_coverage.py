@@ -19,6 +19,8 @@ def weigh(
     plan = Plan(
         nemesis=faults, faults=planned, nodes=nodes, workload=workload, time_limit_s=1000, options=dict(options)
     )
+    if workload == "session":
+        evidence["checked"] = {"read-your-writes", "monotonic-reads"}
     states = dict.fromkeys(plan.node_names(), "running")
     servers = Servers(exits=(), states=states, events=len(story.events), only_leader_answers=only_leader_answers)
     return {
@@ -64,6 +66,7 @@ def test_a_run_with_all_its_evidence_says_how_strong_it_is():
         "No change of leader was seen.",
         "All 3 nodes answered.",
         "2 reads followed the session's write on another node.",
+        "2 reads followed the session's read on another node.",
         "The cluster was healthy at the end.",
         "No server exited unasked.",
     ]
@@ -379,7 +382,7 @@ def test_sessions_that_never_change_nodes_test_nothing():
     story.read(1, 5, node="n1")
     story.read(2, 5, node="n2")
     assert describe_gaps("sessions", story, nodes=3, workload="session") == (
-        "No session read its own write from a different node. No session read one key from two different nodes."
+        "No session moved to another replica before a read."
     )
 
 
@@ -454,7 +457,7 @@ def test_a_redirected_write_does_not_excuse_sessions_that_never_hop():
     story.event(0, "invoke", "read", node="n1")
     story.event(0, "ok", "read", 1, node="n1")
     gaps = describe_gaps("sessions", story, nodes=3, workload="session", options={"client": "./client"})
-    assert "No session read its own write from a different node." in gaps
+    assert "No session moved to another replica" in gaps
 
 
 def test_an_outage_that_only_a_late_crash_point_excuses_is_reported():

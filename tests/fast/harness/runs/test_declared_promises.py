@@ -213,7 +213,7 @@ def test_a_promise_that_a_run_cannot_test_is_named_with_the_way_to_test_it(
     arguments: str, untested: dict[str, str]
 ) -> None:
     ways = find_untested_promises(parse(f"{OWN} {arguments}"))
-    assert ways == {name: f"-w {workload} --promises {name}" for name, workload in untested.items()}
+    assert ways == {name: f"-w {workload} --check {name}" for name, workload in untested.items()}
     for way in ways.values():
         assert not find_untested_promises(parse(f"{OWN} {way}"))
 

@@ -113,7 +113,7 @@ def test_a_composed_checker_is_reported_by_its_parts() -> None:
     parts = (Verdict("inner-a", "valid"), Verdict("inner-b", "invalid", anomalies=(Anomaly("n", "g", "s"),)))
     outer = Verdict("outer", "invalid", parts=parts)
     suite = render_suite(result_of(stale_history(), outcome="violation", verdicts=(outer,)))
-    assert statuses(suite) == {"run": "passed", "inner-a": "passed", "inner-b": "failure"}
+    assert statuses(suite) == {"run": "passed", "outer": "failure", "inner-a": "passed", "inner-b": "failure"}
 
 
 def test_properties_say_how_to_repeat_it() -> None:

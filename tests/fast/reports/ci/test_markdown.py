@@ -20,7 +20,7 @@ def test_a_violation_says_what_broke_and_how_to_repeat_it() -> None:
     lines = text.splitlines()
     assert lines[0] == "## ✗ VIOLATION · Linearizability was broken."
     assert "1. **linearizability** key k17: p2 read 3 after p7 had read 5" in text
-    assert "| ✗ invalid | linearizability | 1 of 50 keys is not linearizable. |" in text
+    assert "| ✗ violation | linearizability | 1 of 50 keys is not linearizable. The checker stops" in text
     assert "```sh\nsplitbrain run --nemesis partition,kill,pause --replication async --seed 8842\n```" in text
     assert "| UNPROVEN |" in text
     assert '"seed":8842' in text

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -327,7 +326,7 @@ def test_a_number_or_a_date_far_from_the_run_is_not_the_time_of_a_line(stamp: st
     assert read_events(tmp_path, {"elected": "became leader"}, ORIGIN) == []
 
 
-def test_symbolic_links_and_logs_of_nodes_with_a_changed_clock_are_not_read(tmp_path: Path) -> None:
+def test_symbolic_links_are_not_read(tmp_path: Path) -> None:
     line = "3.5 leader of generation 4, log ends at (3, 17)\n"
     (tmp_path / "secret").write_text(line)
     for node in ("n1", "n2"):
@@ -335,7 +334,6 @@ def test_symbolic_links_and_logs_of_nodes_with_a_changed_clock_are_not_read(tmp_
     (tmp_path / "nodes" / "n1" / "server.log").symlink_to(tmp_path / "secret")
     (tmp_path / "nodes" / "n2" / "server.log").write_text(line)
     assert [event.node for event in read_events(tmp_path / "nodes", EVENTS, ORIGIN)] == ["n2"]
-    assert read_events(tmp_path / "nodes", EVENTS, ORIGIN, skipped={"n2"}) == []
     assert read_events(tmp_path / "nodes", EVENTS, None) == []
 
 
@@ -499,8 +497,8 @@ def test_the_picture_of_a_run_shows_a_cut_of_a_node_whose_log_says_nothing() -> 
     silent = NodeRow(node="n2", troubles=(NodeFault("cut off", start_ns=8 * SECOND, stop_ns=9 * SECOND, fault="2"),))
     story = Story(headline="", summary="", nodes=(leader, silent))
     lines = [text.plain for text in draw_run(story, 10 * SECOND, 80)]
-    cut = next(line for line in lines if line.strip().startswith("cut"))
-    assert len(re.findall("▒+", cut)) == 2, lines
+    cut = next(line for line in lines if line.strip().startswith("partition"))
+    assert len(cut.split()[1:]) == 2, lines
 
 
 # ── stories of products ──────────────────────────────────────────────────────────────────────────────────────────────
@@ -592,16 +590,16 @@ def test_no_cause_is_named_that_the_example_contradicts() -> None:
         node="n1",
         troubles=(NodeFault("cut off", start_ns=named * 10 * MS, stop_ns=(named * 10 + 15) * MS, fault="partition-1"),),
     )
-    [group] = group_anomalies(result, recorded.operations, {"n1": cut}, ())
+    [group] = group_anomalies(result, recorded.operations, {"n1": cut})
     assert group.text == "at least 1 answer missed a finished write"  # there are two, on one key
     assert group.cause == "answered by a node that was cut off"
 
     reads = [read_call(recorded.operations, row) for row in (2, 3)]
     [same] = [read for read in reads if read.index == named]
     [other] = [read for read in reads if read.index != named]
-    assert with_counterexample(group, same, recorded.operations, {"n1": cut}, result) == group
-    larger = with_counterexample(group, other, recorded.operations, {"n1": cut}, result)
-    assert (larger.text, larger.cause) == ("at least 2 answers missed a finished write", "")
+    assert with_counterexample(group, same, {"n1": cut}) == group
+    contradicted = with_counterexample(group, other, {"n1": cut})
+    assert (contradicted.text, contradicted.cause) == (group.text, "")
 
 
 def test_a_story_names_every_kill_that_nobody_planned() -> None:

@@ -17,7 +17,14 @@ from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.harness.verdicts.verdict import Outcome
 from splitbrain.reports.story import Story, StorySources, build_story
 from splitbrain.reports.story.picture import draw_run, draw_story
-from splitbrain.reports.story.structure import LogLine, Moment, NodeRow, PassedCheck, RoleSpan, StoryOperation
+from splitbrain.reports.story.structure import (
+    GuaranteeRow,
+    LogLine,
+    Moment,
+    NodeRow,
+    RoleSpan,
+    StoryOperation,
+)
 from splitbrain.reports.terminal.report import LINES_MAX, format_story, print_verdict
 from tests.support.made_runs import (
     MS,
@@ -76,6 +83,10 @@ def test_the_whole_block_at_80_columns(tmp_path: Path, monkeypatch: pytest.Monke
         == """\
 VIOLATION ✗  Answers contradict each other
 leader-follower / register on sim   seed 8842   41.3 s   5 operations
+ ✗ linearizability   1 of 50 keys is not linearizable. The checker stops at the
+                     first violation of each key.
+ ✓ read-your-writes  Every session read what it had written.
+ faults  1 partition
 
  1  41.000 s  The network cuts n1 off from the other two.
  2  41.210 s  p4 writes 5 to k17. n1 says "done".
@@ -84,14 +95,16 @@ leader-follower / register on sim   seed 8842   41.3 s   5 operations
  5  41.255 s  p9 writes 8 to k17, and gets no answer.
  6  41.310 s  p2 reads k17 from n1: 3.
     p2 read 3 after p7 had read 5, although nothing wrote 3 again in between.
- time  1─── 210 ms ────2── 30 ms ──3─ 10 ms ─4────────5── 55 ms ───6── 25 ms ───
- p4            write 5 ├─────────────────────────────────────────┤
- p7                        read: 5 ├────────────────────┤
- p2                                  read: 3 ├─────────────┤       ├───────────┤
- cut   ▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒
+
+ time       1── 210 ms ───2── 30 ms ──3 10 ms ─4────────5── 55 ms ──6─ 25 ms ───
+ p4               write 5 ├───────────────────────────────────────┤
+ p7                           read: 5 ├───────────────────┤
+ p2                                    read: 3 ├────────────┤       ├──────────┤
+ partition  ▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒
+
  state   When line 2 begins, k17 can only be 3.
- checker linearizability; weakest known broken: linearizability
- found   1 contradiction between answers, answered by a node that was cut off
+ found   at least 1 contradiction between answers, answered by a node that was
+         cut off
  next    splitbrain show run --web  the page    splitbrain shrink run  smaller
  again   splitbrain replay run    splitbrain check run
 """
@@ -151,16 +164,16 @@ def test_a_valid_run_says_what_was_looked_for_and_what_was_not_hit(tmp_path: Pat
     history = stale_history()
     text = render_verdict(result_of(history, truncated="The file was cut off inside line 9."), history, tmp_path)
     assert text.startswith("VALID ✓  Nothing found")
-    assert "checked linearizability: All 50 keys are linearizable." in text
-    assert "faults  3 faults, 1 unproven: pause-1 (pause)" in text
+    assert "✓ linearizability   All 50 keys are linearizable." in text
+    assert "faults  1 partition, 1 kill, 1 pause (1 unproven)" in text
     assert "note    The file was cut off" in text
 
 
-def test_the_block_names_the_checkers_that_found_something_and_the_weakest_level(tmp_path: Path) -> None:
+def test_the_block_names_the_violated_guarantees(tmp_path: Path) -> None:
     history = stale_history()
     verdicts = (*violation(history).verdicts, about("monotonic-reads", "invalid"))
     text = render_verdict(violation(history, verdicts=verdicts), history, tmp_path)
-    assert " checker linearizability, monotonic-reads; weakest known broken: monotonic-reads\n" in text
+    assert re.findall(r"(?m)^ ✗ (\S+)", text) == ["linearizability", "monotonic-reads"]
 
 
 def test_the_details_name_every_checker(tmp_path: Path) -> None:
@@ -311,13 +324,14 @@ def test_the_log_line_of_a_deletion_is_quoted(width: int, place: str) -> None:
 
 def test_a_full_block_still_says_what_held_under_which_faults() -> None:
     nodes = tuple(NodeRow(node=f"n{n}", roles=(RoleSpan("leader", start_ns=n * MS, stop_ns=9 * MS),)) for n in range(5))
-    story = Story(
-        headline="Nothing found", summary="It held under 2 kills.", nodes=nodes, tested=(PassedCheck("a", "b"),) * 4
-    )
-    console = make_console()
-    print_verdict(result_of(stale_history(), reason="long " * 70, truncated="long " * 30), story, console=console)
-    assert output_of(console).splitlines()[2] == story.summary
-    assert len(output_of(console).splitlines()) == LINES_MAX
+    rows = tuple(GuaranteeRow(guarantee=f"g{n}", outcome="untested", detail="Not checked.") for n in range(LINES_MAX))
+    story = Story(headline="Nothing found", nodes=nodes, guarantees=rows)
+    faults = tuple(FaultEvidence(fault=f"f{n}", kind=f"kind{n}", proven=True) for n in range(20))
+    console = make_console(40)
+    print_verdict(result_of(stale_history(), faults=faults), story, console=console)
+    text = " ".join(output_of(console).split())
+    assert all(f"{row.guarantee} Not checked." in text for row in rows)
+    assert all(f"1 {fault.kind} fault" in text for fault in faults)
 
 
 def test_the_picture_keeps_the_client_that_saw_the_anomaly() -> None:

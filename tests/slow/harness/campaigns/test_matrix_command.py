@@ -14,7 +14,7 @@ from splitbrain.harness.runs.resolve import select
 from tests.support.campaigns import make_cases_here, make_here
 
 FEW = ("--runs", "1", "--time-limit", "3")
-SAFE = "replication=quorum election=raft lease=off read=leader fsync=always fencing=true | none | "
+SAFE = "replication=quorum election=raft lease=off read=auto fsync=always fencing=true | none | "
 FOLLOWERS = "read=follower fsync=always fencing=true | pause+power | session"
 
 

@@ -113,5 +113,5 @@ def test_judging_a_run_again_gives_the_same_story(tmp_path: Path, capsys: pytest
     assert main(["check", str(tmp_path / "latest")]) == 1
     assert capsys.readouterr().out == printed
     assert before == {name: (run / name).read_bytes() for name in before}
-    assert 6 <= len(printed.splitlines()) <= 20
+    assert 6 <= len(printed.splitlines()) <= 30
     assert "Acknowledged writes were lost" in printed

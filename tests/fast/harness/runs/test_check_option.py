@@ -1,0 +1,93 @@
+"""`--check` chooses the workload and the checkers, and each guarantee that it names gets one result row."""
+
+import json
+import shlex
+
+import pytest
+
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.cli import main, plan_arguments
+from splitbrain.harness.runs.promises import find_judged, promises_of
+from splitbrain.harness.runs.repeat_command import repeat_command
+from tests.support.any_machine import pretend_docker_works
+from tests.support.ground_truth import GUARANTEES, MAIN_JOB
+
+THREE = f"--check {','.join(GUARANTEES)}"
+CUSTOM = "--on running --addresses 127.0.0.1:1,127.0.0.1:2 --client redis://{host}:{port} --nemesis none"
+
+
+def parse(options):
+    return plan_arguments.parse(shlex.split(options))[1]
+
+
+@pytest.mark.parametrize(
+    ("options", "workload", "checked", "level"),
+    [
+        (MAIN_JOB, "session", GUARANTEES, ""),
+        (f"{CUSTOM} {THREE}", "session", GUARANTEES, ""),
+        (f"{THREE} -w register", "register", GUARANTEES, ""),
+        ("--check linearizability", "register", ["linearizability"], ""),
+        ("--check unique-ids", "ids", ["unique-ids"], ""),
+        ("--check snapshot-isolation", "txn", ["transactions"], "snapshot-isolation"),
+    ],
+)
+def test_it_chooses_the_workload_and_exactly_the_named_checkers(options, workload, checked, level):
+    test = parse(options)
+    assert (test.plan.workload, find_judged(test), test.plan.level) == (workload, set(checked), level)
+    assert parse(repeat_command(test.plan).removeprefix("splitbrain run")).plan == test.plan
+
+
+@pytest.mark.parametrize(
+    ("options", "is_bug"),
+    [
+        (CUSTOM, True),
+        ("etcd", True),
+        ("etcd --read serializable", False),
+        ("--read follower", False),
+        ("--read follower --promises read-your-writes", True),
+    ],
+)
+def test_checked_means_guaranteed_unless_a_table_or_the_plan_decides(options, is_bug, monkeypatch):
+    pretend_docker_works(monkeypatch)
+    test = parse(f"{options} {THREE}")
+    assert promises_of(test.plan, test.system).explain_guarantee({"partition"}, "read-your-writes").promised is is_bug
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("--check monotonic-read", "Did you mean 'monotonic-reads'"),
+        ("--check serializable,read-committed", "several isolation levels"),
+        ("--check serializable --level read-committed", "leave out --level"),
+        ("--check durability --checkers pram", "--check replaces --checkers"),
+        ("--check monotonic-reads -w queue", "Use -w session"),
+    ],
+)
+def test_what_cannot_be_checked_is_rejected(options, message):
+    with pytest.raises(PlanError, match=message):
+        parse(options)
+
+
+def test_clock_is_the_old_name_of_clock_skew():
+    assert parse("--nemesis partition,clock --seed 1").plan == parse("--nemesis partition,clock-skew --seed 1").plan
+
+
+@pytest.mark.parametrize(
+    ("options", "code", "outcomes"),
+    [
+        (THREE, 0, "valid valid valid"),
+        (f"{THREE} --read leader", 0, "valid untested untested"),
+        (f"{THREE} -w register", 0, "valid untested untested"),
+        (f"{THREE} --rate 5", 2, "untested untested untested"),
+        ("--check monotonic-reads,read-your-writes --read leader", 2, "untested untested"),
+        ("--check read-your-writes,durability --read follower", 1, "violation valid"),
+        ("--check PL-SI,monotonic-reads", 0, "valid untested"),
+        ("--check linearizability,monotonic-reads -w counter", 0, "valid untested"),
+    ],
+)
+def test_a_row_is_valid_only_if_its_guarantee_was_tested(options, code, outcomes, tmp_path, capsys):
+    short = "--nodes 3 --nemesis none --time-limit 0.5 --quiet-period 0.2 --seed 1 --json"
+    assert main(["run", *f"{options} {short}".split(), "--store", str(tmp_path)]) == code
+    rows = [(row["guarantee"], row["outcome"]) for row in json.loads(capsys.readouterr().out)["story"]["guarantees"]]
+    names = options.split()[1].split(",")
+    assert rows[: len(names)] == list(zip(names, outcomes.split(), strict=True))
