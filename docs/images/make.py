@@ -56,11 +56,12 @@ def photograph(
 
 
 def picture_demo(folder: Path) -> None:
-    """The second run of `make demo`."""
-    run_splitbrain("run --nemesis partition --target leader --replication async --seed 11", folder, exit_code=1)
+    """The second run of `make demo`, and the tutorial's run that loses writes."""
+    run_splitbrain("demo", folder, exit_code=0)
     report = folder / "store/latest/report.html"
-    photograph(report, "report-light", height=590)
-    photograph(report, "report-dark", height=590, scheme="dark")
+    photograph(report, "report-light", height=650)
+    photograph(report, "report-dark", height=650, scheme="dark")
+    run_splitbrain("run --nemesis partition --target leader --replication async --seed 11", folder, exit_code=1)
     photograph(report, "timeline", height=590, heading="Timeline")
 
 
@@ -78,7 +79,7 @@ def picture_server(folder: Path) -> None:
 
 def picture_hunt(folder: Path) -> None:
     """A hunt that finds the bug of the example store."""
-    run_splitbrain(f"hunt {OWN_SERVER} --promises linearizability,durability", folder, exit_code=1)
+    run_splitbrain(f"hunt {OWN_SERVER} --check linearizability,durability", folder, exit_code=1)
     photograph(folder / "store/hunt/latest/hunt.html", "hunt", height=765)
 
 
