@@ -16,6 +16,9 @@ PIP = $(shell test -e $(BIN)/pip && echo $(BIN)/python -m pip || echo $(PYTHON) 
 INSTALL = $(PIP) install --quiet --require-hashes --only-binary :all: --no-deps
 COMPILE := $(BIN)/uv pip compile --quiet --no-config --system-certs --no-emit-index-url \
 	--universal --fork-strategy fewest --python-version 3.11 --generate-hashes --custom-compile-command "make lock"
+# `make lock` fails if a locked package has no wheel for one of these. Then limit its version in pyproject.toml.
+LOCK_PLATFORMS := x86_64-manylinux_2_28 aarch64-manylinux_2_28 x86_64-apple-darwin aarch64-apple-darwin
+LOCK_PYTHONS := 3.11 3.12 3.13
 
 # `make test` installs only these of the extra `dev`, which spares a newcomer the linters and the browser's driver.
 FOR_FAST_TESTS := clingo hypothesis pytest pytest-xdist
@@ -116,6 +119,12 @@ lock: develop ## update the lock files from pyproject.toml, keeping versions if 
 		| $(COMPILE) $(LOCK) --extra products --output-file requirements.lock pyproject.toml -
 	@$(COMPILE) $(LOCK) --extra dev --constraint requirements.lock --output-file requirements-dev.lock pyproject.toml
 	@printf '%s\n' $(FOR_FAST_TESTS) | $(COMPILE) --constraint requirements-dev.lock --output-file requirements-test.lock -
+	@set -e; for platform in $(LOCK_PLATFORMS); do for python in $(LOCK_PYTHONS); do \
+		echo "Checking the wheels for $$platform, Python $$python"; \
+		$(BIN)/uv pip install --quiet --no-config --system-certs --dry-run --reinstall --python $(BIN)/python \
+			--python-platform $$platform --python-version $$python --require-hashes --only-binary :all: \
+			-r requirements.lock -r requirements-dev.lock; \
+	done; done
 
 clean: ## remove what the targets made, .venv too; store/ with the runs stays
 	rm -rf $(VENV) build dist *.egg-info .mypy_cache .ruff_cache .import_linter_cache .pytest_cache .hypothesis

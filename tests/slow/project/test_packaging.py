@@ -18,6 +18,7 @@ import zipfile
 from pathlib import Path
 
 import pytest
+from packaging.markers import Marker
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
@@ -187,12 +188,12 @@ def test_an_entry_point_loads(group: str, name: str, target: str) -> None:
     assert loaded is not None
 
 
-PIN = re.compile(r"^(?P<name>[A-Za-z0-9._-]+)==(?P<version>[^ ;\\]+)(?: ; [^\\]+)? ?\\$")
+PIN = re.compile(r"^(?P<name>[A-Za-z0-9._-]+)==(?P<version>[^ ;\\]+)(?: ; (?P<marker>[^\\]+))? ?\\$")
 HASH = re.compile(r"^    --hash=sha256:[0-9a-f]{64}(?: \\)?$")
 
 
 def pins(lock: str) -> dict[str, Version]:
-    """Name → version of a lock, which may hold pins, their hashes and comments, and nothing else."""
+    """Name → version on this platform. A lock may hold pins, their hashes and comments, and nothing else."""
     versions: dict[str, Version] = {}
     hashes = 1
     for number, line in enumerate((ROOT / lock).read_text(encoding="utf-8").splitlines(), 1):
@@ -205,7 +206,8 @@ def pins(lock: str) -> dict[str, Version]:
         assert pin, f"{lock}:{number}: neither a pin, nor a hash, nor a comment: {line!r}"
         assert hashes, f"{lock}:{number}: the pin before this line has no hash"
         hashes = 0
-        versions[canonicalize_name(pin["name"])] = Version(pin["version"])
+        if not pin["marker"] or Marker(pin["marker"]).evaluate():
+            versions[canonicalize_name(pin["name"])] = Version(pin["version"])
     assert hashes, f"{lock}: the last pin has no hash"
     return versions
 
@@ -217,6 +219,8 @@ def test_the_locks_pin_what_pyproject_declares() -> None:
     for lock, requirements in (("requirements.lock", run), ("requirements-dev.lock", develop)):
         locked = pins(lock)
         for requirement in map(Requirement, requirements):
+            if requirement.marker and not requirement.marker.evaluate():
+                continue
             version = locked.get(canonicalize_name(requirement.name))
             assert version is not None, f"{lock} lacks {requirement.name}; run `make lock`"
             assert version in requirement.specifier, f"{lock}: {requirement} is pinned to {version}; run `make lock`"
