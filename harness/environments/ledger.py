@@ -74,7 +74,7 @@ class Ledger:
         self._run_id = run_id
 
     def __enter__(self) -> Ledger:
-        folder = _choose_folder()
+        folder = choose_state_directory()
         while True:
             self._path = folder / f"{self._run_id}-{secrets.token_hex(4)}.jsonl"
             try:
@@ -306,7 +306,7 @@ _REMOVERS: Final[dict[ResourceKind, tuple[str, Callable[[str], bool]]]] = {
 # ── where ledgers are kept ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _choose_folder() -> Path:
+def choose_state_directory() -> Path:
     """Return the first candidate folder that is private and writable, creating it if necessary."""
     for folder in _list_candidate_folders():
         with contextlib.suppress(OSError):

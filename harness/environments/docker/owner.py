@@ -5,12 +5,16 @@ start time is needed because pids are reused.
 
 A process in a container of the same engine also names that container. When the container has ended, so has the process.
 
-Limits: any other process on another machine or in another namespace cannot be checked, so it counts as alive. So does
-every process on a machine without /proc.
+Without /proc, as on macOS, a process instead locks one byte of a file in the user's state directory, at the offset of
+its pid. Its label names the file and the pid. The kernel releases the lock however the process ends.
+
+Limits: any other process on another machine or in another namespace cannot be checked, so it counts as alive. Without
+/proc, so does a process with another state directory.
 """
 
 from __future__ import annotations
 
+import fcntl
 import functools
 import os
 import re
@@ -22,8 +26,10 @@ from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.engine import connect
+from splitbrain.harness.environments.ledger import choose_state_directory
 
 PROC = Path("/proc")
+LOCK_SCOPE_PREFIX = "lock."
 DEAD_STATES = ("Z", "X", "x")
 START_TIME_FIELD = 19
 """Field 22 of /proc/PID/stat, counted from 0 after the command's name."""
@@ -31,7 +37,8 @@ START_TIME_FIELD = 19
 
 def identify_this_process() -> str:
     """The label value that identifies this process."""
-    process = f"{_read_pid_scope()}/{os.getpid()}/{_read_start_time(os.getpid())}"
+    scope = _read_pid_scope() or _lock_own_pid()
+    process = f"{scope}/{os.getpid()}/{_read_start_time(os.getpid())}"
     container = _find_own_container()
     return f"{container}@{process}" if container else process
 
@@ -45,6 +52,8 @@ def is_alive(owner: str) -> bool:
                 return False
     scope, _, rest = process.partition("/")
     pid, _, started = rest.partition("/")
+    if scope.startswith(LOCK_SCOPE_PREFIX) and pid.isdigit():
+        return _may_hold_lock(scope, int(pid))
     if not scope or scope != _read_pid_scope() or not pid.isdigit():
         return True
     return _read_start_time(int(pid)) == started
@@ -93,3 +102,38 @@ def _read_start_time(pid: int) -> str:
     if fields[0] in DEAD_STATES:
         return ""
     return fields[START_TIME_FIELD]
+
+
+@functools.cache
+def _open_lock_file() -> tuple[int, str]:
+    """The lock file's descriptor, and a scope that differs for every other file, even a copy of this one.
+
+    The descriptor stays open, because closing it would release this process's lock.
+    """
+    descriptor = os.open(choose_state_directory() / "owners.lock", os.O_RDWR | os.O_CREAT, 0o600)
+    status = os.fstat(descriptor)
+    return descriptor, f"{LOCK_SCOPE_PREFIX}{status.st_ino}.{status.st_ctime_ns}"
+
+
+def _lock_own_pid() -> str:
+    """Lock this process's byte, and return the lock file's scope; "" if locking is impossible."""
+    try:
+        descriptor, scope = _open_lock_file()
+        fcntl.lockf(descriptor, fcntl.LOCK_SH, 1, os.getpid())
+    except (OSError, InfrastructureError):
+        return ""
+    return scope
+
+
+def _may_hold_lock(scope: str, pid: int) -> bool:
+    if pid == os.getpid():  # a process never conflicts with its own lock
+        return True
+    try:
+        descriptor, own_scope = _open_lock_file()
+        if scope != own_scope:
+            return True
+        fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, pid)
+    except (OSError, InfrastructureError):
+        return True
+    fcntl.lockf(descriptor, fcntl.LOCK_UN, 1, pid)
+    return False

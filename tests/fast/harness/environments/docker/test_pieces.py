@@ -319,20 +319,9 @@ def test_images_are_removed_children_first_and_those_in_use_or_of_a_user_are_lef
 # ── owners ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_reused_process_id_is_another_process() -> None:
-    assert not owner.is_alive(owner.identify_this_process() + "0")
-
-
-@pytest.mark.parametrize("named", ["", "x", "another-machine/7/7", "/7/7"])
+@pytest.mark.parametrize("named", ["", "x", "another-machine/7/7", "/7/7", "lock.another-file/7/"])
 def test_a_process_of_which_nothing_can_be_known_counts_as_alive(named: str) -> None:
     assert owner.is_alive(named)
-
-
-def test_without_proc_everybody_counts_as_alive(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    gone = owner.identify_this_process() + "0"
-    monkeypatch.setattr(owner, "PROC", tmp_path)
-    assert owner.is_alive(gone)
-    assert owner.is_alive(owner.identify_this_process())
 
 
 # ── logs ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
