@@ -84,6 +84,13 @@ def socket_missing() -> str | None:
     return None if ENGINE_SOCKET.is_socket() else f"the engine's socket is not {ENGINE_SOCKET}, so it cannot be lent"
 
 
+def podman_missing() -> str | None:
+    """Why rootful Podman cannot be used, or None."""
+    if os.geteuid() != 0:
+        return "only root can start rootful Podman"
+    return None if shutil.which("podman") else "Podman is not installed; .ci/run installs it"
+
+
 def x86_64_missing() -> str | None:
     """Why code that depends on the system calls of x86-64 cannot run here, or None."""
     return None if platform.machine() == "x86_64" else f"this machine is {platform.machine()}, not x86-64"
@@ -206,6 +213,7 @@ hypothesis.settings.load_profile("splitbrain")
 MISSING: dict[str, Callable[[], str | None]] = {
     "docker": docker_missing,
     "socket": socket_missing,
+    "podman": podman_missing,
     "loop": loop_missing,
     "browser": browser_missing,
     "namespaces": namespaces_missing,

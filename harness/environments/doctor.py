@@ -154,7 +154,9 @@ def _diagnose_missing_engine(environment: str, error: InfrastructureError) -> Di
 
 def _check_engine(client: DockerClient) -> Iterator[Diagnosis]:
     version = client.version()
-    versions = f"Docker {version.get('Version', 'unknown')}, API {version.get('ApiVersion', 'unknown')}"
+    is_podman = any(component["Name"] == "Podman Engine" for component in version.get("Components") or ())
+    name = "Podman" if is_podman else "Docker"
+    versions = f"{name} {version.get('Version', 'unknown')}, API {version.get('ApiVersion', 'unknown')}"
     machine = find_machine()
     if machine is not None:
         versions += f", Linux {machine.kernel} on {machine.architecture}"

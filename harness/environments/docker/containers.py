@@ -35,6 +35,8 @@ from splitbrain.harness.interfaces.product_protocol import Start
 
 RUN_LABEL: Final = "splitbrain.run"
 OWNER_LABEL: Final = "splitbrain.owner"
+JOINS_LABEL: Final = "splitbrain.joins"
+"""On a container that joins the namespaces of another one of the run: that container's id."""
 HOST_KEY_WAIT_S: Final = 30.0
 """How long a new container may take to generate its host key."""
 POLL_S: Final = 0.02
@@ -197,7 +199,7 @@ def make_product_container(
         spec.image,
         entrypoint=list(spec.command),
         name=name,
-        labels=run_labels(run_id),
+        labels=run_labels(run_id) | {JOINS_LABEL: node.container},
         environment=environment,
         working_dir=spec.start.working_directory or None,
         user=spec.start.user or "0",  # the image's own user could not write to the data folder
@@ -348,14 +350,22 @@ def remove_run(client: DockerClient, run_id: str, owner: str, threads: Executor)
     api = client.api
     labels = {"label": [f"{RUN_LABEL}={run_id}", f"{OWNER_LABEL}={owner}"]}
 
-    containers = {}
+    # An engine may not remove a container while another one shares its namespaces.
+    joining: dict[str, str] = {}
+    others: dict[str, str] = {}
     for entry in api.containers(all=True, filters=labels):
         name = entry["Names"][0].lstrip("/")
-        containers[f"container {name}"] = entry["Id"]
-    removed = _remove_in_parallel(threads, containers, partial(api.remove_container, force=True, v=True))
+        group = joining if JOINS_LABEL in entry["Labels"] else others
+        group[f"container {name}"] = entry["Id"]
+    remove_container = partial(api.remove_container, force=True, v=True)
+    removed = _remove_in_parallel(threads, joining, remove_container)
+    removed += _remove_in_parallel(threads, others, remove_container)
 
-    volume_entries = api.volumes(filters=labels)["Volumes"] or ()
-    volumes = {f"volume {entry['Name']}": entry["Name"] for entry in volume_entries}
+    # Given two labels, some engines list the volumes that have either one.
+    volumes = {}
+    for entry in api.volumes(filters={"label": f"{RUN_LABEL}={run_id}"})["Volumes"] or ():
+        if entry["Labels"].get(OWNER_LABEL) == owner:
+            volumes[f"volume {entry['Name']}"] = entry["Name"]
     removed += _remove_in_parallel(threads, volumes, api.remove_volume)
 
     networks = {f"network {entry['Name']}": entry["Id"] for entry in api.networks(filters=labels)}

@@ -46,6 +46,8 @@ ALREADY_IN_STATE: Final = (HTTPStatus.NOT_MODIFIED, HTTPStatus.CONFLICT)
 """How the engine answers if a container is in the requested state already, or has exited."""
 GONE_OR_BUSY: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)
 """How the engine answers a removal if the resource is gone, being removed, or in use."""
+UNAME_ARCHITECTURES: Final = {"amd64": "x86_64", "arm64": "aarch64"}
+"""Some engines report Go's name of the architecture."""
 MESSAGE_LENGTH_MAX: Final = 500
 DEFAULT_SOCKET: Final = "unix:///var/run/docker.sock"
 REMEDY: Final = "Start one (systemctl start docker), or name one in DOCKER_HOST."
@@ -96,7 +98,8 @@ def _describe_machine(host: str, info: dict[str, Any]) -> EngineMachine:
     if is_same_system and host.startswith("unix://") and not is_rootless:
         # A container may have its host's name, but it does not have the engine's files.
         is_here = os.path.isdir(info["DockerRootDir"])  # noqa: PTH112 (Path.is_dir raises without permission)
-    return EngineMachine(architecture=info["Architecture"], kernel=info["KernelVersion"], is_here=is_here)
+    architecture = UNAME_ARCHITECTURES.get(info["Architecture"], info["Architecture"])
+    return EngineMachine(architecture=architecture, kernel=info["KernelVersion"], is_here=is_here)
 
 
 def find_engine() -> dict[str, Any]:

@@ -41,7 +41,8 @@ SILENCE_S: Final = 300
 """How long a build may go without output."""
 IsAbandoned = Callable[[], bool]
 """Whether the image is no longer needed."""
-STEP: Final = re.compile(r"Step (\d+/\d+) : (.*)")
+STEP: Final = re.compile(r"(?:\[\d+/\d+\] )?Step (\d+/\d+) ?: (.*)", re.IGNORECASE)
+"""Matches "Step 2/9 : RUN make" and "[1/2] STEP 2/9: RUN make"."""
 LINE_LENGTH_MAX: Final = 120
 """Maximum length of a progress line, in characters."""
 ERROR_LINE_LENGTH_MAX: Final = 300
@@ -82,8 +83,8 @@ def compute_tag(client: DockerClient, name: str, base: str, context: bytes) -> s
 
 
 def is_our_tag(tag: str) -> bool:
-    """Whether `compute_tag` made this tag."""
-    return re.fullmatch(r"splitbrain-.+:[0-9a-f]{16}", tag) is not None
+    """Whether `compute_tag` made this tag. Some engines list it with their default registry."""
+    return re.fullmatch(r"(docker\.io/library/|localhost/)?splitbrain-.+:[0-9a-f]{16}", tag) is not None
 
 
 def list_base_candidates(chosen: str | None) -> list[str]:

@@ -148,7 +148,7 @@ RECIPE = Recipe("ARG BASE")
 STEPS = (
     {"stream": "Step 1/2 : FROM  ${BASE}\n"},
     {"stream": " ---> 0123\n"},
-    {"stream": "Step 2/2 : RUN make\n"},
+    {"stream": "[2/2] STEP 2/2: RUN make\n"},  # Podman's format
     {"stream": "first\nsecond\n"},
     {"aux": {"ID": "sha256:1"}},
 )
@@ -290,7 +290,7 @@ def test_every_file_of_the_node_image_is_there_and_sent() -> None:
 
 NODE_TAG = "splitbrain-node:0123456789abcdef"
 USED_TAG = "splitbrain-etcd:0123456789abcdef"
-STORE_TAG = "splitbrain-store:0123456789abcdef"
+STORE_TAG = "docker.io/library/splitbrain-store:0123456789abcdef"
 
 
 class FakeEngineWithBuiltImages:
