@@ -1,4 +1,4 @@
-# The gate, as .ci/run has it, and the same tests without Docker on every supported Python.
+# The gate, as .ci/run has it; the tests without Docker on every supported Python; the fast tier on macOS and ARM.
 name: ci
 
 on:
@@ -67,3 +67,23 @@ jobs:
           path: store/*/2*/
           if-no-files-found: ignore
           retention-days: 7
+
+  platforms:
+    name: the README's commands on ${{ matrix.runner }}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, macos-15-intel, ubuntu-24.04-arm]
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@a26af69be951a213d495a4c3e4e4022e16d87065 # v5.6.0
+        with:
+          python-version: "3.11"
+      - run: make demo
+      - run: make test
+      - name: cleanup tells a live run from a dead one
+        run: .venv/bin/pytest tests/slow/harness/environments/docker/test_pieces.py -k is_alive

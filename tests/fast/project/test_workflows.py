@@ -65,7 +65,11 @@ def test_every_job_has_a_deadline_and_a_fixed_machine(path: Path) -> None:
     assert read_jobs(path)
     for name, job in read_jobs(path).items():
         assert isinstance(job.get("timeout-minutes"), int), f"{path.name}: {name} has no deadline"
-        assert re.fullmatch(r"ubuntu-\d\d\.\d\d", job["runs-on"]), f"{path.name}: {name} runs anywhere"
+        runners = [job["runs-on"]]
+        if runners == ["${{ matrix.runner }}"]:
+            runners = job["strategy"]["matrix"]["runner"]
+        for runner in runners:
+            assert re.match(r"(ubuntu|macos)-\d\d", runner), f"{path.name}: {name} runs anywhere"
 
 
 @pytest.mark.parametrize("path", WORKFLOWS, ids=file_name)
