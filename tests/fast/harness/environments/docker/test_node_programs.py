@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import mmap
-import os
 import socket
 import struct
 from pathlib import Path
@@ -162,6 +160,17 @@ def make_settings(**changed: int) -> dict[str, int]:
     return dict.fromkeys(process_clocks.SETTING_NAMES, 0) | changed
 
 
+def test_a_clock_fault_skips_a_process_that_is_exiting(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Process 8 has lost its memory and its command line, but is not a zombie yet."""
+    for pid, cgroup, command in [("self", "ours", "python3"), ("7", "server", "etcd"), ("8", "server", "")]:
+        (tmp_path / pid).mkdir()
+        (tmp_path / pid / "stat").write_text(f"{pid} (name) R 1")
+        (tmp_path / pid / "cgroup").write_text(cgroup)
+        (tmp_path / pid / "cmdline").write_text(command)
+    monkeypatch.setattr(process_clocks, "PROC", tmp_path)
+    assert process_clocks.list_server_processes() == [7]
+
+
 def test_only_a_change_of_the_offset_makes_a_clock_jump() -> None:
     second = 10**9
     now = 10**18
@@ -231,18 +240,6 @@ def test_space_that_is_only_reserved_is_not_what_gets_damaged(tmp_path: Path) ->
     (tmp_path / "wal").write_bytes(b"abcdef" + bytes(3 * disk_tool.BLOCK_BYTES))
     assert max(disk_tool.damage(tmp_path, "wal", "bitflip", 3, seed=5)["places"]) < 6
     assert disk_tool.damage(tmp_path, "wal", "truncate", 4, seed=1)["places"] == [2]
-
-
-def test_only_open_mapped_and_written_files_count_as_used(tmp_path: Path) -> None:
-    for name in ("from-image", "open", "mapped", "written"):
-        (tmp_path / name).write_text("data")
-        modified_ns = 200 if name == "written" else 50
-        os.utime(tmp_path / name, ns=(0, modified_ns))
-    (tmp_path / "empty").touch()
-    with (tmp_path / "mapped").open("rb") as file:
-        mapped = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
-    with mapped, (tmp_path / "open").open():
-        assert disk_tool.find_used(tmp_path, 100, [os.getpid()]) == ["mapped", "open", "written"]
 
 
 def test_a_file_is_truncated_by_the_given_bytes_until_it_is_empty(tmp_path: Path) -> None:

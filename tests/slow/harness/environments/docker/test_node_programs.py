@@ -6,6 +6,7 @@ These tests start a process, open a socket or take long; the others are in tests
 from __future__ import annotations
 
 import json
+import mmap
 import os
 import socket
 import subprocess
@@ -55,3 +56,15 @@ def test_a_program_that_fails_or_is_missing_is_reported_with_its_last_output() -
     with pytest.raises(InfrastructureError, match="n1: the program no-such-program is not on this machine"):
         run_on_host("n1", ["no-such-program"])
     assert run_on_host("n1", ["printf", "said"]) == "said"
+
+
+def test_only_open_mapped_and_written_files_count_as_used(tmp_path: Path) -> None:
+    for name in ("from-image", "open", "mapped", "written"):
+        (tmp_path / name).write_text("data")
+        modified_ns = 200 if name == "written" else 50
+        os.utime(tmp_path / name, ns=(0, modified_ns))
+    (tmp_path / "empty").touch()
+    with (tmp_path / "mapped").open("rb") as file:
+        mapped = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
+    with mapped, (tmp_path / "open").open():
+        assert disk_tool.find_used(tmp_path, 100, [os.getpid()]) == ["mapped", "open", "written"]
