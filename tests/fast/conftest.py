@@ -2,6 +2,8 @@
 
 Such tests need tools, free ports and real time, so they belong in tests/slow. The one exception is `git`, which every
 stored run asks for its commit: here it is simply not installed.
+
+A fast test also cannot see the machine that it runs on (support/bare_host.py).
 """
 
 from __future__ import annotations
@@ -14,6 +16,8 @@ from typing import Any
 
 import pytest
 import urllib3  # noqa: F401 - it binds a socket when it is first imported, to see whether IPv6 works
+
+from tests.support.bare_host import HOST_EVENTS, BareHost
 
 STARTS_A_PROCESS = {"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system", "os.exec"}
 """Python's audit events."""
@@ -52,15 +56,6 @@ class Guard:
             with pytest.MonkeyPatch.context() as patch:
                 # A spawned process raises no audit event.
                 patch.setattr(multiprocessing.process.BaseProcess, "start", lambda _: self.refuse("starts a process"))
-                # To refuse plans early, `resolve` lets a process try the kernel's packet queues. Here they just work.
-                for module in ("docker.availability", "local.environment"):
-                    patch.setattr(f"splitbrain.harness.environments.{module}.why_no_queue", lambda: None)
-                # It asks the engine about its machine. Here no engine answers.
-                patch.setattr("splitbrain.harness.environments.docker.engine._ask_machine", lambda _host: None)
-                # Messages do not depend on whether the tests run on Ubuntu.
-                patch.setattr("splitbrain.harness.environments.local.namespaces.APPARMOR_FILE", Path("/nonexistent"))
-                # It tries strace in the same way.
-                patch.setattr("splitbrain.harness.environments.local.environment.why_no_tracing", lambda: "")
                 return (yield)
         finally:
             self.is_active = False
@@ -69,7 +64,24 @@ class Guard:
 
 
 GUARD = Guard()
-sys.addaudithook(GUARD.audit)
+HOST = BareHost()
+
+
+def audit(event: str, arguments: tuple[Any, ...]) -> None:
+    """Python calls this even for `id()`, so there is only one hook, and it does little."""
+    if event in HOST_EVENTS:
+        HOST.audit(event, arguments)
+    elif event in STARTS_A_PROCESS or event == "socket.bind":
+        GUARD.audit(event, arguments)
+
+
+sys.addaudithook(audit)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def bare_host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    with HOST.activate(home=tmp_path_factory.mktemp("home")):
+        yield
 
 
 @pytest.fixture(autouse=True)

@@ -38,7 +38,7 @@ def test_plain(): pass
 def copy_hooks(folder: Path) -> None:
     """Make the folder a project with our settings and hooks, and no tests."""
     (folder / "tests" / "support").mkdir(parents=True, exist_ok=True)
-    for name in ("__init__.py", "conftest.py", "support/__init__.py", "support/torture.py"):
+    for name in ("__init__.py", "conftest.py", "support/__init__.py", "support/bare_host.py", "support/torture.py"):
         shutil.copy(ROOT / "tests" / name, folder / "tests" / name)
     shutil.copy(ROOT / "pyproject.toml", folder)
 
@@ -199,14 +199,42 @@ def test_has_a_mark(): pass
 """
 
 
-def test_a_test_that_leaves_its_process_fails_in_the_fast_tier_only(tmp_path: Path) -> None:
+def run_in_both_tiers(tmp_path: Path, source: str) -> str:
     copy_hooks(tmp_path)
     for tier in ("fast", "slow"):
         (tmp_path / "tests" / tier).mkdir()
-        (tmp_path / "tests" / tier / "test_leaving.py").write_text(LEAVES_THE_PROCESS)
+        (tmp_path / "tests" / tier / "test_leaving.py").write_text(source)
     shutil.copy(ROOT / "tests" / "fast" / "conftest.py", tmp_path / "tests" / "fast")
     words = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-q", "-W", "ignore::DeprecationWarning"]
     done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=300)
-    assert "4 failed, 5 passed, 1 error" in done.stdout, done.stdout
-    assert "FAILED tests/slow" not in done.stdout
-    assert "move it to tests/slow" in done.stdout
+    return done.stdout
+
+
+def test_a_test_that_leaves_its_process_fails_in_the_fast_tier_only(tmp_path: Path) -> None:
+    printed = run_in_both_tiers(tmp_path, LEAVES_THE_PROCESS)
+    assert "4 failed, 5 passed, 1 error" in printed, printed
+    assert "FAILED tests/slow" not in printed
+    assert "move it to tests/slow" in printed
+
+
+SEES_THE_HOST = """
+import os, pathlib, platform, pwd, shutil
+
+def test_program(): assert shutil.which("sh") or shutil.which("sh", path="/bin")
+def test_file(): assert pathlib.Path("/etc/passwd").read_text()
+def test_directory(): assert os.listdir("/sys")
+def test_link(): assert os.readlink("/proc/self")
+def test_permission(): assert os.access("/proc", os.R_OK)
+def test_user(): assert pwd.getpwuid(os.geteuid()).pw_name != "nobody"
+def test_variable(): assert "OPENBLAS_NUM_THREADS" in os.environ
+
+def test_architecture(monkeypatch):
+    monkeypatch.setattr(platform, "uname", lambda: platform.uname_result("Darwin", "mac", "24", "1", "arm64"))
+    assert platform.machine() == "arm64"
+"""
+
+
+def test_the_host_is_hidden_in_the_fast_tier_only(tmp_path: Path) -> None:
+    printed = run_in_both_tiers(tmp_path, SEES_THE_HOST)
+    assert "8 failed, 8 passed" in printed, printed
+    assert "FAILED tests/slow" not in printed

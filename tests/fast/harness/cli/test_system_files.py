@@ -216,7 +216,7 @@ def test_what_the_file_prints_is_not_part_of_the_result(capsys: Output) -> None:
         "run loop.py --dry",
         "run pipe.py --dry",
         "run --dry --on local --server true --client true --init-command=\udcff",
-        "run --dry --on local --server true --client true --server-files LONG",
+        "run --dry --on local --nemesis kill --server true --client true --server-files LONG",
     ],
 )
 def test_absurd_input_is_a_usage_error(words: str, capsys: Output) -> None:

@@ -1,7 +1,6 @@
 """Crash points: how a held server waits for the nemesis, what the history says, and where they are unavailable."""
 
 import asyncio
-import os
 import re
 from unittest.mock import ANY
 
@@ -191,7 +190,8 @@ def test_the_filter_in_containers_reports_the_calls_that_the_tracer_follows():
     assert sorted(reported) == sorted([*EVENTS, *THREAD_STARTS])
 
 
-def test_interleaved_reports_of_strace_are_told_apart():
+def test_interleaved_reports_of_strace_are_told_apart(monkeypatch):
+    monkeypatch.setattr("os.readlink", lambda _cwd_in_proc: "/")
     reports = StraceParser("/data", NUMBERS)
     renamed = FileCall("rename", "wal/#.log")
     assert list(reports.read(f"14    rename({in_hex('/data/x')}, {in_hex('/data/wal/07.log')}")) == [
@@ -223,12 +223,13 @@ def test_a_simulated_run_counts_its_file_calls_and_strikes_at_one_of_them():
     assert window.detail == f"{window.nodes[0]}, just after `{commonest.file}` is synced"
 
 
-def test_opening_a_file_is_a_creation_only_if_it_does_not_exist(tmp_path):
-    (tmp_path / "old").touch()
-    reports = StraceParser(str(tmp_path), NUMBERS)
+def test_opening_a_file_is_a_creation_only_if_it_does_not_exist(monkeypatch):
+    monkeypatch.setattr("os.readlink", lambda _cwd_in_proc: "/data")
+    monkeypatch.setattr("os.path.lexists", lambda path: path == "/proc/14/root/data/old")
+    reports = StraceParser("/data", NUMBERS)
 
     def find_events(name, flags):
-        line = f"{os.getpid()} openat(AT_FDCWD, {in_hex(str(tmp_path / name))}, {flags}) = 3\n"
+        line = f"14 openat(AT_FDCWD, {in_hex(name)}, {flags}) = 3\n"
         return {call.event for _, call, _ in reports.read(line)}
 
     assert find_events("new", "O_WRONLY|O_CREAT") == find_events("new", "O_CREAT|O_TRUNC") == {"create"}

@@ -196,5 +196,5 @@ def test_a_hunt_expects_snapshots_only_if_the_clients_ask_for_them(scheme: str, 
 
 @pytest.mark.parametrize("client", ["redis://{host}:{port}", "./client.py"])
 def test_other_clients_hide_no_method_of_the_system(client: str) -> None:
-    system = resolve({"options": {"server": "true", "client": client}}).system
+    system = resolve({"nemesis": (), "options": {"server": "true", "client": client}}).system
     assert not [name for name, value in vars(system).items() if callable(value)]

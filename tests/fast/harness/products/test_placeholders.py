@@ -92,6 +92,7 @@ def test_a_node_says_whether_it_leads_or_who_does(output, answer):
     assert read_answer(output, "n2", {"n1": ["n1"], "n2": ["n2"]}) == answer
 
 
-def test_the_plan_of_valkey_is_a_whole_system():
+def test_the_plan_of_valkey_is_a_whole_system(monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_namespaces", lambda: "")
     system = resolve(tomllib.loads((ROOT / "examples/valkey.toml").read_text())).system
     assert (system.name, list(system.ports), system.has_shards) == ("own", ["client", "bus"], True)

@@ -4,8 +4,16 @@ import pytest
 
 from splitbrain.harness.campaigns.hunt.rounds import RoundFacts
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
+from splitbrain.harness.environments.docker import availability
 from splitbrain.harness.runs.promises import find_promised
 from splitbrain.harness.runs.resolve import resolve
+
+
+@pytest.fixture(autouse=True)
+def loop_disks(monkeypatch):
+    monkeypatch.setattr(availability, "why_no_host_access", lambda: None)
+    monkeypatch.setattr(availability, "why_no_loop_device", lambda: None)
+    monkeypatch.setattr("shutil.which", lambda program, **_: program if program == "nsenter" else None)
 
 
 def draw_plans(fields, rounds):
@@ -58,7 +66,7 @@ def test_a_system_that_is_durable_only_alone_loses_power_there_after_its_mainten
 
 @pytest.mark.parametrize("offered", [{"txn"}, {"txn", "range-read"}])
 def test_a_client_program_gets_ranges_only_if_it_says_that_it_reads_them(offered):
-    swarm = Swarm({"options": {"server": "true {data}", "client": "true"}})
+    swarm = Swarm({"nemesis": ("kill",), "options": {"server": "true {data}", "client": "true"}})
     swarm.learn(*swarm.draw(1, 20.0), RoundFacts(operations=1, supported=frozenset(offered)), is_decided=True)
     workloads = {column.value for column in swarm.list_columns() if column.name == "workload"}
     assert "txn" in workloads

@@ -189,6 +189,7 @@ def test_a_system_that_promises_nothing_under_faults_is_hunted_for_crashes():
 def test_a_hunt_in_containers_takes_disks_that_can_fail_where_it_may(system, options, can_loop, has_power, monkeypatch):
     monkeypatch.setattr(availability, "why_no_host_access", lambda: None)
     monkeypatch.setattr(availability, "why_no_loop_device", lambda: None if can_loop else "there is no loop device")
+    monkeypatch.setattr("shutil.which", lambda program, **_: program if program == "nsenter" else None)
     swarm = Swarm({"system": system, "on": "docker", "options": options})
     plan, _ = swarm.draw(seed=1, length_s=30.0)
     assert (plan.options["disk"] == "loop") == has_power
