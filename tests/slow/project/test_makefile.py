@@ -50,8 +50,10 @@ def test_the_gate_runs_every_test_once(tmp_path: Path) -> None:
         (tmp_path / "tests" / tier).mkdir(parents=True)
         (tmp_path / "tests" / tier / f"test_{tier}.py").write_text(source)
 
+    in_container = make("--dry-run", "test")
+    on_host = make("--dry-run", "--assume-old=test", "test-all")
     collected = []
-    for arguments in re.findall(r"-m pytest ([^;&\n]*)", make("--dry-run", "test", "test-all")):
+    for arguments in re.findall(r"-m pytest ([^;&\n]*)", in_container + on_host):
         words = [sys.executable, "-m", "pytest", *shlex.split(arguments), "--collect-only", "-q", "-W", "ignore"]
         done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=300, check=True)
         collected += [line for line in done.stdout.splitlines() if "::" in line]
