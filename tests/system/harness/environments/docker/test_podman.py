@@ -13,11 +13,14 @@ import pytest
 
 from splitbrain.harness import cli
 from splitbrain.harness.archive.store import Run, find_runs
+from splitbrain.harness.base import registry
 from splitbrain.harness.environments.docker.containers import remove_run, run_labels
 from splitbrain.harness.environments.docker.engine import connect
-from splitbrain.harness.environments.docker.images import find_base
+from splitbrain.harness.environments.docker.images import build_node_image, find_base
 from splitbrain.harness.environments.docker.owner import identify_this_process
-from tests.support.containers import engine, eventually, made_by
+from splitbrain.harness.environments.docker.product_images import ProductImages
+from splitbrain.harness.interfaces.progress import say_nothing
+from tests.support.containers import eventually, made_by
 
 pytestmark = [pytest.mark.podman, pytest.mark.docker]
 
@@ -29,23 +32,31 @@ CONFIG = '[containers]\ndefault_ulimits = ["nofile=4096:4096", "nproc=4096:4096"
 """By default Podman raises these limits, which needs CAP_SYS_RESOURCE. Not every CI machine has it."""
 
 
-@pytest.fixture(scope="module", autouse=True)
-def podman(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Start Podman's API service with Docker's base image, and point DOCKER_HOST at it."""
-    directory = tmp_path_factory.mktemp("podman")
+def copy_images(archive: Path) -> None:
+    """Copy the main job's images from Docker, where other tests need them too."""
     with connect() as client:
         base = find_base(client, None, lambda: False)
-    archive = directory / "base.tar"
-    engine("save", "--output", str(archive), base)
-    subprocess.run(["podman", "load", "--quiet", "--input", archive], check=True, timeout=300)
+        node = build_node_image(client, base, lambda: False)
+        images = ProductImages(client, base, lambda: False, say_nothing)
+        store = images.obtain(registry.load("systems", "leader-follower"))
+    subprocess.run(["docker", "save", "--output", archive, base, node, store.name], check=True)
+    subprocess.run(["podman", "load", "--quiet", "--input", archive], check=True)
     archive.unlink()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def podman(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Start Podman's API service. It gets its own network namespace, so that it shares no firewall with Docker."""
+    directory = tmp_path_factory.mktemp("podman")
+    copy_images(directory / "images.tar")
     config = directory / "containers.conf"
     config.write_text(CONFIG)
     socket = directory / "api.sock"
+    command = ["unshare", "--net", "podman", "system", "service", "--time", "0", f"unix://{socket}"]
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CONTAINERS_CONF", str(config))
         patch.setenv("DOCKER_HOST", f"unix://{socket}")
-        with subprocess.Popen(["podman", "system", "service", "--time", "0", f"unix://{socket}"]) as service:
+        with subprocess.Popen(command) as service:
             try:
                 assert eventually(socket.exists)
                 yield
