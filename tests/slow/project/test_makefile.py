@@ -60,11 +60,13 @@ def test_the_gate_runs_every_test_once(tmp_path: Path) -> None:
     assert sorted(collected) == sorted(expected)
 
 
-def readme_output() -> str:
-    """The output of the second run, as README.md quotes it."""
-    block = re.search(r"^    VIOLATION .*\n(?:(?:    .*)?\n)+?(?=\S)", text(Path("README.md")), re.MULTILINE)
-    assert block, "README.md shows no verdict"
-    return re.sub(r"^    ", "", block[0], flags=re.MULTILINE).strip()
+def list_readme_output() -> list[str]:
+    """The lines of both runs that README.md quotes."""
+    blocks = re.findall(
+        r"^    (?:VALID|VIOLATION) .*\n(?:(?:    .*)?\n)+?(?=\S)", text(Path("README.md")), re.MULTILINE
+    )
+    assert len(blocks) == 2
+    return [line.removeprefix("    ") for block in blocks for line in block.splitlines()]
 
 
 def test_the_demo_keeps_one_promise_and_breaks_one_as_documented(tmp_path: Path) -> None:
@@ -79,4 +81,5 @@ def test_the_demo_keeps_one_promise_and_breaks_one_as_documented(tmp_path: Path)
     for run in runs:
         assert run.result().faults and all(fault.proven for fault in run.result().faults)
         assert run.report_path.stat().st_size > 0
-    assert f"\n{readme_output()}\n\n" in done.stdout, f"README.md shows another end than:\n{done.stdout}"
+        assert {fault.kind for fault in run.result().faults} == {"partition", "clock-skew"}
+    assert [line for line in list_readme_output() if line not in done.stdout.splitlines()] == [], done.stdout

@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.podman, pytest.mark.docker]
 
 MAIN_JOB = [
     *(sys.executable, "-m", "splitbrain", "run", "--on", "docker", "--seed", "1", "--nodes", "3"),
-    *("--nemesis", "partition,clock", "--checkers", "linearizability,read-your-writes,monotonic-reads"),
+    *("--nemesis", "partition,clock-skew", "--check", "linearizability,read-your-writes,monotonic-reads"),
 ]
 CONFIG = '[containers]\ndefault_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]\n'
 """By default Podman raises these limits, which needs CAP_SYS_RESOURCE. Not every CI machine has it."""
