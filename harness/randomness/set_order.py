@@ -15,17 +15,18 @@ from typing import Final
 VARIABLE: Final = "PYTHONHASHSEED"
 
 
-def fix_hash_seed() -> None:
+def fix_hash_seed(*, blocks_interrupts: bool = True) -> None:
     """Re-execute this program with PYTHONHASHSEED=0, unless that is set already.
 
-    Call this first: no cleanup code runs.
+    Call this first: no cleanup code runs. With `blocks_interrupts`, the program must call `unblock_interrupts`.
     """
     if sys.flags.hash_randomization and not sys.flags.ignore_environment:
         sys.stdout.flush()
         sys.stderr.flush()
         os.environ[VARIABLE] = "0"
-        # Block Ctrl-C while the new interpreter starts and cannot handle it. The signal mask survives exec.
-        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
+        if blocks_interrupts:
+            # Block Ctrl-C while the new interpreter starts and cannot handle it. The signal mask survives exec.
+            signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
         os.execv(sys.executable, sys.orig_argv)  # noqa: S606 - this very program
 
 

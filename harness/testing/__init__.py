@@ -12,3 +12,6 @@
 Like the command line, this package is an entry point and may import the rest of splitbrain. This file imports
 nothing, because pytest loads the plug-in beside it into every session.
 """
+
+MARK = "splitbrain_simulation"
+"""The attribute of a test function that holds its `SimulateArguments`."""

@@ -11,18 +11,23 @@ violation, the run is shrunk, and the report shows the anomaly, the story and th
 The body of the test sees only valid runs and violations. A run that failed or is inconclusive fails the test. An
 untested one is skipped if other seeds can make up for it; if all seeds of a test are skipped, the session fails.
 
+Pytest loads this module into every session, so it must change nothing for a suite that does not use splitbrain.
+
 Limits: only simulated runs are shrunk, and only by what the checkers see.
 """
 
 from __future__ import annotations
 
+import inspect
 import os
 import re
 import shlex
 import sys
+import warnings
 from collections.abc import Generator, Iterator
 from dataclasses import replace
 from pathlib import Path
+from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
@@ -30,16 +35,18 @@ import pytest
 from splitbrain.harness.base import output
 from splitbrain.harness.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.randomness import set_order
-from splitbrain.harness.testing.seeds import MARK, SimulateArguments
+from splitbrain.harness.testing import MARK
 
 if TYPE_CHECKING:
     from splitbrain.harness.runs.finished import FinishedRun
     from splitbrain.harness.testing.cluster import DrivenCluster, DrivenRun
+    from splitbrain.harness.testing.seeds import SimulateArguments
 
 SEEDS_DEFAULT: Final = 20
 SHRINK_BUDGET_S: Final = 30.0
-RUNNING_MODULES: Final = ("splitbrain.harness.testing.", "splitbrain.harness.runs.execute")
-"""A test module that imports something from these modules makes runs."""
+RUNNING_MODULES: Final = ("splitbrain.harness.testing.seeds", "splitbrain.harness.runs.execute")
+"""A suite that has imported one of these modules makes runs."""
+NO_HASH_SEED: Final = f"Set {set_order.VARIABLE}=0, or splitbrain's simulated runs may not be reproducible."
 OUTCOME: Final = "splitbrain_outcome"
 """The attribute of a test's report that has the outcome of its run. Pytest-xdist passes it on."""
 TERMINAL: Final = pytest.StashKey[int]()
@@ -73,21 +80,60 @@ class UntestedTests:
                 terminalreporter.line(f"FAILED {test} - every seed was untested; -rs shows why.", red=True)
 
 
+class XdistRestart:
+    """Restarts the controller of pytest-xdist when a worker asks for a hash seed. Only workers import the tests."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._config = config
+
+    def pytest_warning_recorded(self, warning_message: warnings.WarningMessage) -> None:
+        """Stop the workers first. They have not started a test yet."""
+        controller = self._config.pluginmanager.getplugin("dsession")
+        if controller is None or str(warning_message.message) != NO_HASH_SEED or not _can_restart(self._config):
+            return
+        controller.triggershutdown()
+        controller.nodemanager.teardown_nodes()
+        _restart(self._config)
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """Watch for tests that prove nothing, and copy standard error now, while it is not captured."""
     config.pluginmanager.register(UntestedTests())
+    config.pluginmanager.register(XdistRestart(config))
     config.addinivalue_line("markers", "cluster(file, **fields): the plan of splitbrain's fixture `cluster`")
     descriptor = os.dup(2)
     config.stash[TERMINAL] = descriptor
     config.add_cleanup(lambda: os.close(descriptor))
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the `--splitbrain-…` options to pytest's command line."""
+def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+    """Add the `--splitbrain-…` options to pytest's command line, and the fixtures."""
+    _add_fixtures(pluginmanager)
     group = parser.getgroup("splitbrain", "simulated runs over many seeds")
     group.addoption("--splitbrain-seeds", type=_parse_count, default=None, metavar="N", help="seeds per simulated test")
     group.addoption("--splitbrain-seed", type=int, default=None, metavar="SEED", help="run only this seed")
     group.addoption("--splitbrain-no-shrink", action="store_true", help="do not shrink failing runs")
+
+
+def _add_fixtures(manager: pytest.PytestPluginManager) -> None:
+    """Add the fixtures whose names no earlier plugin uses. Later plugins and conftest.py override ours anyway."""
+    taken = {name for plugin in manager.get_plugins() for name in _list_fixtures(plugin)}
+    fixtures = ModuleType("splitbrain-fixtures")
+    for function in (judged, cluster):
+        if function.__name__ not in taken:
+            setattr(fixtures, function.__name__, pytest.fixture(function))
+    manager.register(fixtures)
+
+
+def _list_fixtures(plugin: object) -> Iterator[str]:
+    """Yield the names of a third-party plugin's fixtures, without running any of its code."""
+    holder = plugin if isinstance(plugin, ModuleType) else type(plugin)
+    if holder.__name__.startswith("_pytest."):
+        return
+    for name, value in inspect.getmembers_static(holder):
+        for attribute in ("_fixture_function_marker", "_pytestfixturefunction"):  # since and before pytest 8.4
+            if marker := inspect.getattr_static(value, attribute, None):
+                yield marker.name or name
 
 
 def _parse_count(text: str) -> int:
@@ -115,6 +161,7 @@ def _choose_seeds(config: pytest.Config, simulation: SimulateArguments) -> list[
     return list(range(simulation.first_seed, simulation.first_seed + count))
 
 
+@pytest.hookimpl(tryfirst=True)  # before a worker of pytest-xdist reports that it is ready
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Restart pytest with a fixed hash seed if any test simulates. Otherwise a failure might not be repeatable."""
     config = session.config
@@ -122,41 +169,34 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         return
     if config.option.collectonly:
         return
-    modules = {item.getparent(pytest.Module) for item in session.items}
-    if not any(_simulates(module) for module in modules if module is not None):
+    if not any(name in sys.modules for name in RUNNING_MODULES):
         return
-    if not _is_main_program(config):
-        return
+    if hasattr(config, "workerinput"):
+        # Pytest-xdist passes a warning on to its controller, where `XdistRestart` receives it.
+        warning = warnings.WarningMessage(UserWarning(NO_HASH_SEED), UserWarning, filename=__file__, lineno=0)
+        details = {"warning_message": warning, "when": "collect", "nodeid": "", "location": None}
+        config.hook.pytest_warning_recorded.call_historic(kwargs=details)
+    elif _can_restart(config):
+        _restart(config)
+
+
+def _restart(config: pytest.Config) -> None:
     config.get_terminal_writer().line(f"\nStarting again with {set_order.VARIABLE}=0: equal seeds give equal runs.")
     capture = config.pluginmanager.getplugin("capturemanager")
     if capture is not None:
         capture.suspend_global_capture(in_=True)
-    set_order.fix_hash_seed()
+    set_order.fix_hash_seed(blocks_interrupts=False)
 
 
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_setupnodes() -> None:
-    """Fix the hash seed of pytest-xdist's workers, which inherit this environment."""
-    os.environ.setdefault(set_order.VARIABLE, "0")
-
-
-def _simulates(module: pytest.Module) -> bool:
-    """Whether a test module imports a function that makes runs."""
-    for value in vars(module.obj).values():
-        origin = str(getattr(value, "__module__", ""))
-        if origin.startswith(RUNNING_MODULES):
-            return True
-    return False
-
-
-def _is_main_program(config: pytest.Config) -> bool:
-    """Whether pytest was started from the command line rather than called by another program."""
+def _can_restart(config: pytest.Config) -> bool:
+    """Whether pytest was started from the command line, not by another program, and would get another hash seed."""
+    if sys.flags.ignore_environment or not sys.flags.hash_randomization:
+        return False
     program = Path(sys.argv[0])
     is_pytest = program.name in ("pytest", "py.test") or program.parts[-2:] == ("pytest", "__main__.py")
     return is_pytest and list(config.invocation_params.args) == sys.argv[1:]
 
 
-@pytest.fixture
 def judged(request: pytest.FixtureRequest) -> FinishedRun:
     """The finished run of this test's seed. A run outside the simulation is kept in the store, with its logs."""
     from splitbrain.harness.archive.store import default_store
@@ -195,7 +235,6 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> None:
     pytest.fail(finished.describe(), pytrace=False)
 
 
-@pytest.fixture
 def cluster(request: pytest.FixtureRequest) -> Iterator[DrivenCluster]:
     """Real servers and their faults, as the mark `cluster` describes them. The test's recorded calls are judged."""
     from splitbrain.harness.archive.store import default_store
@@ -241,6 +280,7 @@ def _read_cluster_mark(request: pytest.FixtureRequest) -> dict[str, Any]:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     """Judge what a test did with its `cluster`. If the test has failed by itself, add the verdict to its report."""
+    __tracebackhide__ = True
     run = item.stash.get(DRIVEN_RUN, None)
     try:
         yield

@@ -6,14 +6,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from splitbrain.harness.testing import MARK
+
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.system import System
     from splitbrain.workloads.protocol import Workload
 
 F = TypeVar("F", bound=Callable[..., Any])
-
-MARK = "splitbrain_simulation"
-"""The attribute of a test function that holds its `SimulateArguments`."""
 
 
 @dataclass(frozen=True)

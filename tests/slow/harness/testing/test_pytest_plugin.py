@@ -228,3 +228,61 @@ def test_code_that_never_awaits_ends_the_process_and_is_named(tmp_path):
     assert done.returncode == 255
     assert "stuck in code that never awaits" in done.stderr
     assert "in spin" in done.stderr
+
+
+OTHER_PLUGIN = """
+import pytest
+
+@pytest.fixture(name="cluster", scope="session", params=[1, 2])
+def own_cluster(request):
+    return request.param
+"""
+UNRELATED = """
+import os, sys, pytest
+
+def setup_module():
+    assert "PYTHONHASHSEED" not in os.environ
+    assert not {"msgspec", "numpy", "rich"} & set(sys.modules)
+
+@pytest.fixture
+def judged():
+    return "mine"
+
+@pytest.mark.cluster("large")
+def test_it(cluster, judged):
+    assert cluster in (1, 2) and judged == "mine"
+"""
+
+
+@pytest.fixture
+def no_hash_seed(monkeypatch):
+    monkeypatch.delenv("PYTHONHASHSEED", raising=False)
+
+
+@pytest.mark.parametrize("options", [(), ("-n", "1")])
+def test_an_unrelated_suite_prints_the_same_with_and_without_the_plugin(tmp_path, no_hash_seed, options):
+    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = cluster\naddopts = -p other_plugin\n")
+    (tmp_path / "other_plugin.py").write_text(OTHER_PLUGIN)
+    (tmp_path / "test_it.py").write_text(UNRELATED)
+    (tmp_path / "test_it.txt").write_text(">>> 1 + 1\n2\n")
+    with_plugin, _, _ = run_pytest(tmp_path, *options).rpartition(" in ")
+    without_plugin, _, _ = run_pytest(tmp_path, *options, "-p", "no:splitbrain").rpartition(" in ")
+    assert with_plugin.endswith("\n3 passed")
+    assert with_plugin == without_plugin
+
+
+RESTARTED = """
+import os, signal
+from splitbrain import run_plan
+
+def test_it():
+    open("ran", "x").close()
+    assert os.environ["PYTHONHASHSEED"] == "0"
+    assert signal.SIGINT not in signal.pthread_sigmask(signal.SIG_BLOCK, ())
+"""
+
+
+@pytest.mark.parametrize("options", [(), ("-n", "2")])
+def test_after_the_restart_a_test_runs_once_and_can_be_interrupted(tmp_path, no_hash_seed, options):
+    (tmp_path / "test_it.py").write_text(RESTARTED)
+    assert "\n1 passed in" in run_pytest(tmp_path, *options)
