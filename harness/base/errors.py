@@ -3,7 +3,7 @@
     SplitbrainError                exit code  what it means
     ├── UsageError                     254    what the user typed or wrote is wrong
     │   ├── PlanError                         a plan names something unknown or has a wrong type
-    │   │   └── MissingDriverError            a product's driver is not installed
+    │   │   └── PluginImportError             a plugin or its driver cannot be imported
     │   └── HistoryError                      a history file is missing or has a broken line
     ├── BudgetError                      2    time ran out before there was anything to judge
     ├── InfrastructureError            255    Docker, SSH, an image or a node failed
@@ -39,8 +39,8 @@ class PlanError(UsageError):
     """A plan names something unknown or has a wrong type."""
 
 
-class MissingDriverError(PlanError):
-    """A product's driver is not installed."""
+class PluginImportError(PlanError):
+    """A plugin cannot be imported, for example because a product's driver is missing or broken."""
 
 
 class HistoryError(UsageError):
@@ -124,10 +124,12 @@ def find_meant(name: str, known: Iterable[str]) -> str | None:
     return originals[similar[0]] if similar else None
 
 
-def describe_installation(extra: str) -> str:
-    """Say how to install an extra of this package, as the end of a sentence.
+def describe_installation(package: str) -> str:
+    """Say how to install a package beside splitbrain, as the end of a sentence.
 
-    The command names this interpreter, because Debian refuses a bare `pip install`. It installs from the clone, because
+    The command names this interpreter, because Debian refuses a bare `pip install`. It names no extra of ours, because
     the name `splitbrain` is not ours on PyPI.
     """
-    return f"run `{shlex.quote(sys.executable)} -m pip install -e '.[{extra}]'` in your clone of splitbrain"
+    package = shlex.quote(package)
+    pip = f"{shlex.quote(sys.executable)} -m pip install {package}"
+    return f"run `{pip}` (pipx: `pipx inject splitbrain {package}`; uvx: add `--with {package}`)"

@@ -15,14 +15,22 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from splitbrain.harness.base import plugin_files, system_files
-from splitbrain.harness.base.errors import MissingDriverError, PlanError, describe_installation, suggest_name
+from splitbrain.harness.base.errors import PlanError, PluginImportError, describe_installation, suggest_name
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
 
 GROUPS: Final = ("systems", "workloads", "faults", "checkers", "models", "reports", "environments", "clients")
-DRIVERS: Final = frozenset({"confluent_kafka", "kazoo", "nats", "pymongo", "pymysql", "redis"})
-"""The modules that the extra `products` installs."""
+DRIVERS: Final = {
+    "confluent_kafka": "confluent-kafka",
+    "kazoo": "kazoo",
+    "nats": "nats-py",
+    "psycopg": "psycopg[binary]",
+    "pymongo": "pymongo",
+    "pymysql": "pymysql",
+    "redis": "redis",
+}
+"""For each module that a product needs: its package on PyPI."""
 
 _declared: dict[tuple[str, str], Any] = {}
 """What plans have declared, by group and name."""
@@ -69,20 +77,20 @@ def load(group: str, name: str) -> Any:
     entry = entries[name]
     try:
         return entry.load()
-    except Exception as error:  # a plug-in runs code of its own when it is imported
-        if isinstance(error, ModuleNotFoundError) and error.name:
-            package = error.name.partition(".")[0]
-            if package in DRIVERS:
-                advice = describe_installation("products")
-                raise MissingDriverError(f"The {noun} {name!r} needs the driver {package}: {advice}.") from error
-        reason = f"{type(error).__name__}: {error}"
-        if driver := _find_raising_driver(error):
-            message = f"The {noun} {name!r} needs the driver {driver}, which is installed but broken: {reason}."
-            raise MissingDriverError(message) from error
-        raise PlanError(f"The {noun} {name!r} ({entry.value}) cannot be loaded: {reason}.") from error
+    except (Exception, SystemExit) as error:  # a plug-in runs code of its own when it is imported
+        raise PluginImportError(f"The {noun} {name!r} {_describe_import_error(entry, error)}.") from error
 
 
-def _find_raising_driver(error: Exception) -> str:
+def _describe_import_error(entry: EntryPoint, error: BaseException) -> str:
+    if isinstance(error, ModuleNotFoundError) and error.name in DRIVERS:
+        return f"needs the driver {error.name}: {describe_installation(DRIVERS[error.name])}"
+    reason = f"{type(error).__name__}: {error}"
+    if driver := _find_raising_driver(error):
+        return f"needs the driver {driver}, which is installed but broken: {reason}"
+    return f"({entry.value}) cannot be loaded: {reason}"
+
+
+def _find_raising_driver(error: BaseException) -> str:
     """Return the driver whose own code has raised an error; "" if none has."""
     for frame, _ in traceback.walk_tb(error.__traceback__):
         package = str(frame.f_globals.get("__name__")).partition(".")[0]

@@ -188,7 +188,7 @@ def _connect(scheduler: str) -> Any:
     try:
         distributed: Any = import_module("distributed")
     except ImportError as error:
-        raise UsageError(f"--executor dask:// needs Dask: {describe_installation('dask')}.") from error
+        raise UsageError(f"--executor dask:// needs Dask: {describe_installation('distributed')}.") from error
     try:
         if scheduler.startswith(TLS):
             return distributed.Client(scheduler, security=_read_tls(distributed), timeout="10s", set_as_default=False)

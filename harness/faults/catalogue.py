@@ -14,7 +14,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import MissingDriverError, PlanError, suggest_name
+from splitbrain.harness.base.errors import PlanError, PluginImportError, suggest_name
 from splitbrain.harness.faults.fault import INTERFACES, FaultKind
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import validate
@@ -40,10 +40,10 @@ def find_fault(name: str) -> FaultKind:
 
 
 def usable_faults() -> dict[str, FaultKind]:
-    """Return all kinds of faults by name, except the faults of products whose driver is not installed."""
+    """Return all kinds of faults by name, except those that cannot be imported, as when a driver is broken."""
     kinds = {}
     for name in registry.names("faults"):
-        with suppress(MissingDriverError):
+        with suppress(PluginImportError):
             kinds[name] = find_fault(name)
     return kinds
 

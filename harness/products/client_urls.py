@@ -315,7 +315,7 @@ def find_url_clients(options: Mapping[str, Setting]) -> UrlClients | None:
 
     Raises:
         PlanError: The URL is malformed, or its scheme is unknown.
-        MissingDriverError: Its driver is not installed.
+        PluginImportError: Its driver is not installed.
     """
     text = str(options.get(CLIENT.name, ""))
     if not is_url(text):

@@ -11,11 +11,12 @@ import pytest
 
 from splitbrain.harness import cli
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import MissingDriverError
+from splitbrain.harness.base.errors import PluginImportError
 from splitbrain.harness.faults.catalogue import general_faults
 
-COMMAND = f"{shlex.quote(sys.executable)} -m pip install -e '.[products]'"
-ADVICE = f"The system 'cache' needs the driver redis: run `{COMMAND}` in your clone of splitbrain."
+COMMAND = f"{shlex.quote(sys.executable)} -m pip install redis"
+OTHER_WAYS = "pipx: `pipx inject splitbrain redis`; uvx: add `--with redis`"
+ADVICE = f"The system 'cache' needs the driver redis: run `{COMMAND}` ({OTHER_WAYS})."
 
 
 @pytest.fixture(autouse=True)
@@ -48,5 +49,5 @@ def test_a_broken_driver_hides_only_its_product(tmp_path: Path, monkeypatch: pyt
     (tmp_path / "redis.py").write_text("import what_the_driver_needs\n")
     monkeypatch.delitem(sys.modules, "redis")
     assert "kill" in general_faults()
-    with pytest.raises(MissingDriverError, match=r"redis, which is installed but broken: .*what_the_driver_needs"):
+    with pytest.raises(PluginImportError, match=r"redis, which is installed but broken: .*what_the_driver_needs"):
         registry.load("systems", "cache")

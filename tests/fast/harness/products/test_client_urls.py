@@ -12,7 +12,7 @@ import pytest
 from redis import exceptions
 
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import MissingDriverError, PlanError, SetupError
+from splitbrain.harness.base.errors import PlanError, PluginImportError, SetupError
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.cli.plan_arguments import parse
 from splitbrain.harness.history.op import Op
@@ -58,7 +58,7 @@ def test_a_wrong_url_is_refused(url: str, message: str) -> None:
 def test_a_missing_driver_names_the_extra(monkeypatch) -> None:
     entry = MagicMock(**{"load.side_effect": ModuleNotFoundError(name="pymongo")})
     monkeypatch.setattr(registry, "_entries", lambda _: {"mongodb": entry})
-    with pytest.raises(MissingDriverError, match=r"needs the driver pymongo.*products"):
+    with pytest.raises(PluginImportError, match=r"needs the driver pymongo.*pip install pymongo"):
         find_url_clients({"client": "mongodb://db"})
 
 
