@@ -2,8 +2,7 @@
 
 from collections.abc import Sequence
 
-from splitbrain import Evidence, FaultContext, FaultKind, Verbs
-from splitbrain.harness.interfaces.protocols import BreaksDisks, Processes
+from splitbrain import BreaksDisks, Evidence, FaultContext, FaultKind, Processes, Verbs
 
 
 class Bitrot:

@@ -9,9 +9,7 @@ retired, and its worker continues as process 4.
 
 from __future__ import annotations
 
-from splitbrain.harness.generator import Context, Generator, clients, limit, mix, repeat, stagger
-from splitbrain.harness.generator.simulate import simulate
-from splitbrain.harness.history.op import Op
+from splitbrain import Context, Generator, Op, generator
 
 READ = Op(f="read", key="x")  # plain data are a generator too; process and time are filled in by whoever asks
 READ_NS = 10_000_000
@@ -45,11 +43,11 @@ class MadeUpRegister:
 
 def main() -> None:
     """Print one line per event."""
-    reads_and_writes = mix(write, repeat(READ))
-    every_20_ms = stagger(0.02, reads_and_writes)
-    twelve_operations = limit(12, every_20_ms)
+    reads_and_writes = generator.mix(write, generator.repeat(READ))
+    every_20_ms = generator.stagger(0.02, reads_and_writes)
+    twelve_operations = generator.limit(12, every_20_ms)
     register = MadeUpRegister()
-    for event in simulate(clients(twelve_operations), register.answer, concurrency=3, seed=2):
+    for event in generator.dry_run(generator.clients(twelve_operations), register.answer, concurrency=3, seed=2):
         time_s = (event.time or 0) / 1e9
         line = f"{time_s:.3f} s  process {event.process}  {event.type:<6}  {event.f:<5}  {event.value}"
         if event.error:

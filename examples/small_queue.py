@@ -11,11 +11,23 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Any
 
-from splitbrain import IMPOSSIBLE, UNKNOWN, AnomalyKind, Budget, Call, Checker, Header, History, Model, Op
-from splitbrain.checkers.core.recheck import verify
-from splitbrain.checkers.datatypes.unique_ids import UniqueIds
-from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.models import Decision, blame_calls
+from splitbrain import (
+    IMPOSSIBLE,
+    UNKNOWN,
+    AnomalyKind,
+    Budget,
+    Call,
+    Checker,
+    Decision,
+    Header,
+    History,
+    Linearizability,
+    Model,
+    Op,
+    UniqueIds,
+    blame_calls,
+    verify,
+)
 
 
 def step(queue: tuple[Any, ...], call: Call) -> Any:

@@ -16,10 +16,20 @@ TYPE_CHECKING = False  # importing `typing` would cost every command several mil
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
-    from splitbrain.checkers.models import IMPOSSIBLE, UNKNOWN, Call, Model
+    from splitbrain.checkers.core.recheck import verify
+    from splitbrain.checkers.datatypes.unique_ids import UniqueIds
+    from splitbrain.checkers.linearizability import Linearizability
+    from splitbrain.checkers.models import IMPOSSIBLE, UNKNOWN, Call, Decision, Model, blame_calls
+    from splitbrain.harness import generator, products
+    from splitbrain.harness.base.errors import SplitbrainError
+    from splitbrain.harness.cli.check import check
+    from splitbrain.harness.environments.simulation.environment import SimEnvironment
     from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind
+    from splitbrain.harness.generator import PENDING, Context, Generator, Pending
     from splitbrain.harness.history import Header, History
     from splitbrain.harness.history.op import Op
+    from splitbrain.harness.interfaces.protocols import BreaksDisks, LinkShape, Option, Processes
+    from splitbrain.harness.interfaces.system import System
     from splitbrain.harness.judging.judge import judge
     from splitbrain.harness.plan import Plan
     from splitbrain.harness.publishing.keep import keep
@@ -32,9 +42,13 @@ if TYPE_CHECKING:
     from splitbrain.harness.verdicts.fault_facts import Verbs
     from splitbrain.harness.verdicts.result import Result
     from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+    from splitbrain.workloads.protocol import Workload
+    from splitbrain.workloads.read_back import ask_every_node
+
+    __version__: str
 else:
     _HOMES = {
-        "checkers.models": ("IMPOSSIBLE", "UNKNOWN", "Call", "Model"),
+        "checkers.models": ("IMPOSSIBLE", "UNKNOWN", "Call", "Decision", "Model", "blame_calls"),
         "checkers.core.protocol": ("Budget", "Checker", "CheckerInfo"),
         "harness.faults.fault": ("Evidence", "FaultContext", "FaultKind"),
         "harness.verdicts.fault_facts": ("Verbs",),
@@ -51,45 +65,85 @@ else:
         "harness.runs.resolve": ("Test", "resolve"),
         "harness.testing.plans": ("run_plan",),
         "harness.testing.seeds": ("simulate",),
+        "checkers.core.recheck": ("verify",),
+        "checkers.datatypes.unique_ids": ("UniqueIds",),
+        "checkers.linearizability": ("Linearizability",),
+        "harness": ("generator", "products"),
+        "harness.base.errors": ("SplitbrainError",),
+        "harness.cli.check": ("check",),
+        "harness.environments.simulation.environment": ("SimEnvironment",),
+        "harness.generator": ("PENDING", "Context", "Generator", "Pending"),
+        "harness.interfaces.protocols": ("BreaksDisks", "LinkShape", "Option", "Processes"),
+        "harness.interfaces.system": ("System",),
+        "workloads.protocol": ("Workload",),
+        "workloads.read_back": ("ask_every_node",),
     }
 
     def __getattr__(name: str) -> object:
         """Import a public name when it is used for the first time (PEP 562)."""
+        if name == "__version__":
+            from importlib.metadata import version
+
+            return version(__name__)
         for home, names in _HOMES.items():
             if name in names:
-                from importlib import import_module
-
-                return getattr(import_module(f"{__name__}.{home}"), name)
+                module = __import__(f"{__name__}.{home}", fromlist=[name])  # the name may be a submodule
+                return getattr(module, name)
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+    def __dir__() -> list[str]:
+        return __all__
 
 
 __all__ = [
     "IMPOSSIBLE",
+    "PENDING",
     "UNKNOWN",
     "Anomaly",
     "AnomalyKind",
+    "BreaksDisks",
     "Budget",
     "Call",
     "Checker",
     "CheckerInfo",
+    "Context",
+    "Decision",
     "Evidence",
     "FaultContext",
     "FaultKind",
     "FinishedRun",
+    "Generator",
     "Header",
     "History",
+    "Linearizability",
+    "LinkShape",
     "Model",
     "Observer",
     "Op",
+    "Option",
+    "Pending",
     "Plan",
+    "Processes",
     "Result",
+    "SimEnvironment",
+    "SplitbrainError",
+    "System",
     "Test",
+    "UniqueIds",
     "Verbs",
     "Verdict",
+    "Workload",
+    "__version__",
+    "ask_every_node",
+    "blame_calls",
+    "check",
     "execute",
+    "generator",
     "judge",
     "keep",
+    "products",
     "resolve",
     "run_plan",
     "simulate",
+    "verify",
 ]

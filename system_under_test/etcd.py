@@ -14,7 +14,7 @@ from typing import Any
 
 from urllib3 import HTTPConnectionPool
 
-from splitbrain.harness import products as sb
+from splitbrain import products as sb
 
 READ = sb.Option(
     name="read",

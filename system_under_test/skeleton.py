@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from contextlib import closing
 from typing import Any
 
-from splitbrain.harness import products as sb
+from splitbrain import products as sb
 
 READ = sb.Option(
     name="read",

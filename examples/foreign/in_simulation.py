@@ -11,9 +11,7 @@ import sys
 import resp_server
 from resp_client import RespClient
 
-from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.interfaces.protocols import LinkShape
-from splitbrain.harness.interfaces.system import System
+from splitbrain import LinkShape, SimEnvironment, System
 
 
 class Resp(System):

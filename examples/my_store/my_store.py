@@ -12,7 +12,7 @@ One request per line, as JSON: {"f": "read", "key": "x"}, {"f": "write", "key": 
 import asyncio
 import json
 
-from splitbrain.harness.products import System
+from splitbrain import System
 
 LEADER = "n1"
 REQUEST_TIMEOUT_S = 0.5

@@ -14,16 +14,24 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
-from splitbrain.harness.generator import Context, Generator
-from splitbrain.harness.generator.protocol import PENDING, Pending
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
-from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import ask_every_node
+from splitbrain import (
+    PENDING,
+    Anomaly,
+    Budget,
+    Checker,
+    CheckerInfo,
+    Context,
+    Generator,
+    Header,
+    History,
+    Op,
+    Option,
+    Pending,
+    Plan,
+    Verdict,
+    Workload,
+    ask_every_node,
+)
 
 COUNTER = "tickets"
 

@@ -37,6 +37,7 @@ from splitbrain.harness.verdicts.guarantees import is_isolation_level
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.protocols import Progress
     from splitbrain.harness.judging.by_key import Pool
+    from splitbrain.harness.verdicts.result import Result
 
 
 def build_parser() -> Parser:
@@ -162,6 +163,25 @@ def main(argv: Sequence[str]) -> int:
     if args.html is not None and not args.json:
         sys.stdout.write(f" page    {args.html}\n")
     return checked.result.exit_code
+
+
+def check(path: str | Path, *, model: str | None = None) -> Result:
+    """Check a history as `splitbrain check PATH` does, and print nothing.
+
+    Args:
+        path: A history file, a run directory, or a directory of runs, which stands for its latest. A run's verdict
+            and reports are written again, unless `model` is given.
+        model: As `--model`, for a history that does not say what its operations mean.
+
+    Returns:
+        What `--json` prints. Its `outcome` is "valid", "violation", "inconclusive" or "untested"; for a run that
+        failed, it is "infrastructure" or "harness".
+
+    Raises:
+        SplitbrainError: The history is missing or malformed, its model is unknown, or reading it takes too long.
+    """
+    options = CheckOptions(follow_latest(Path(path)), model=model)
+    return _check(options, progress=lambda _step: None).result
 
 
 def _apply_check(parser: Parser, args: argparse.Namespace) -> None:

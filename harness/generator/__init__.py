@@ -8,7 +8,7 @@
 - `bounds`     limit, repeat, until_ok
 - `timing`     stagger, delay, sleep, time_limit, rush_at_faults
 - `threads`    clients, nemesis, on_threads
-- `simulate`   runs a generator with no cluster
+- `simulate`   dry_run, which runs a generator with no cluster
 
 The design follows the pure generators of Jepsen. Each combinator returns a new value for every operation, so they build
 their records by position, which is faster than by keyword.
@@ -19,6 +19,7 @@ from splitbrain.harness.generator.choice import any_, mix
 from splitbrain.harness.generator.lift import lift
 from splitbrain.harness.generator.protocol import BUSY, PENDING, Context, Generator, Pending
 from splitbrain.harness.generator.sequence import phases
+from splitbrain.harness.generator.simulate import simulate as dry_run
 from splitbrain.harness.generator.threads import clients, nemesis, on_threads
 from splitbrain.harness.generator.timing import delay, sleep, stagger, time_limit
 
@@ -31,6 +32,7 @@ __all__ = [
     "any_",
     "clients",
     "delay",
+    "dry_run",
     "lift",
     "limit",
     "mix",

@@ -1,4 +1,4 @@
-"""Everything that a product's file needs: `from splitbrain.harness.products import KeyValue, Start, Status, apt`."""
+"""Everything that a product's file needs: `from splitbrain import products as sb`."""
 
 from __future__ import annotations
 
