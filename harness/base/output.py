@@ -179,3 +179,14 @@ def guarding_streams() -> Iterator[None]:
         finally:
             sys.stdout = stdout
             sys.stderr = stderr
+
+
+printed_warnings: set[str] = set()
+"""The warnings of the current command."""
+
+
+def warn(sentence: str) -> None:
+    """Print a warning on standard error, once per command: some commands parse their arguments several times."""
+    if sentence not in printed_warnings:
+        printed_warnings.add(sentence)
+        sys.stderr.write(f"warning: {escape_line(sentence)}\n")

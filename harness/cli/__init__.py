@@ -91,6 +91,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
     debug = "--debug" in arguments
     arguments = [argument for argument in arguments if argument != "--debug"]
+    output.printed_warnings.clear()
     shutdown.exit_code = 130  # the code after an interruption; a command sets it to 1 once it has found a violation
     try:
         arguments, plugins = _split_off_plugins(arguments)

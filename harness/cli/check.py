@@ -68,8 +68,7 @@ def build_parser() -> Parser:
     add(
         "--names",
         type=arguments.names,
-        action="extend",
-        default=[],
+        default=(),
         metavar="OURS=THEIRS",
         help="what the file calls our fields, operations and outcomes, comma-separated, as in"
         " key=k,start=t0,end=t1,get=0,type=code,ok=200; ignore=FIELD leaves a field out",

@@ -73,7 +73,7 @@ def parse_fields(
     args = parser.parse_args(subject.options)
     args.plan = subject.plan
 
-    fields = merge_fields(fields, _collect_typed_fields(args, early.service))
+    fields = merge_fields(fields, _collect_typed_fields(args))
     _require_utf8(fields)
     if "seed" not in fields:
         fields["seed"] = _choose_seed(is_shard=args.shard is not None)
@@ -105,18 +105,14 @@ def _parse_early_options(command: str, words: Sequence[str]) -> argparse.Namespa
         parser.add_argument(flag)
     parser.add_argument("--check", type=arguments.names)
     parser.add_argument("--promises", type=arguments.names)
-    parser.add_argument("--service", action="append")
     early, _ = parser.parse_known_args(words)
     return early
 
 
-def _collect_typed_fields(args: argparse.Namespace, services: Sequence[str] | None) -> dict[str, Any]:
-    """The fields of the plan that the user typed. `services` has the value of each --service."""
+def _collect_typed_fields(args: argparse.Namespace) -> dict[str, Any]:
+    """The fields of the plan that the user typed."""
     typed = _find_typed(args, FLAGS)
     typed["options"] = arguments.collect_given_options(args)
-    if services and "service" in typed["options"]:
-        # `--service a --service b` means both, not only the last.
-        typed["options"]["service"] = ",".join(services)
     bounds = _find_typed(args, [f"threshold:{name}" for name in THRESHOLDS])
     typed["thresholds"] = {name.removeprefix("threshold:"): bound for name, bound in bounds.items()}
     return typed

@@ -135,7 +135,12 @@ def _add_faults(parser: Parser, defaults: Plan, *, has_episodes: bool) -> None:
         metavar="KINDS",
         help=f"what to inject (default: {default_kinds}), {others}; see `splitbrain list faults`",
     )
-    add("--target", metavar="NODES", help=f"such as leader, n1,n2 or leader:PROGRAM (default: {defaults.target})")
+    add(
+        "--target",
+        metavar="NODES",
+        help=f"such as leader, n1,n2 or leader:PROGRAM (default: {defaults.target})",
+        separator=",",
+    )
     _add_time(group, "--interval", "interval_s", "average pause between faults", defaults)
     _add_time(group, "--duration", "duration_s", "average length of one fault", defaults)
     add("--partition", choices=SHAPES, metavar="SHAPE", help=f"%(choices)s (default: {defaults.partition})")

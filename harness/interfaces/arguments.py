@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 import msgspec
 
 from splitbrain.harness.base.errors import HelpShown, UsageError, find_meant, suggest_name
+from splitbrain.harness.base.output import warn
 from splitbrain.harness.plan.flags import format_flag, format_setting
 
 if TYPE_CHECKING:
@@ -24,6 +25,7 @@ JOBS_MAX: Final = 256
 UNITS_S: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "min": 60.0, "h": 3600.0}
 _JUST_BELOW_ZERO: Final = -1e-12
 """As an exclusive lower bound, it allows 0."""
+_NONE_WITH_NAMES: Final = "cannot combine none with other names"
 
 
 class Choices:
@@ -51,12 +53,47 @@ class _Formatter(argparse.RawDescriptionHelpFormatter):
         return textwrap.wrap(text, width, break_on_hyphens=False)
 
 
+class _Store(argparse.Action):
+    """The default action. If a flag is repeated, lists accumulate; otherwise the last value wins, with a warning.
+
+    Attributes:
+        separator: Between the items of a text that is a list. The types `names` and `settings` need none.
+    """
+
+    def __init__(self, separator: str = "", **settings: Any) -> None:
+        super().__init__(**settings)
+        self.separator = separator
+
+    def __call__(self, parser: Any, namespace: argparse.Namespace, value: Any, flag: str | None = None) -> None:
+        if self in parser.typed:
+            value = self._merge(getattr(namespace, self.dest), value)
+        parser.typed.add(self)
+        setattr(namespace, self.dest, value)
+
+    def _merge(self, earlier: Any, later: Any) -> Any:
+        if earlier == later:
+            return later
+        flag = self.option_strings[0]
+        if self.type is names:
+            if not earlier or not later:
+                raise argparse.ArgumentError(self, _NONE_WITH_NAMES)
+            return tuple(dict.fromkeys([*earlier, *later]))
+        if self.type is settings:
+            return _merge_settings(earlier, later)
+        if self.separator:
+            items = [*earlier.split(self.separator), *later.split(self.separator)]
+            return self.separator.join(item for item in dict.fromkeys(items) if item)
+        warn(f"{flag} is given more than once; the last value is used.")
+        return later
+
+
 class Parser(argparse.ArgumentParser):
     """Raises UsageError instead of exiting.
 
     Attributes:
         advise: Says how to make an unknown option available; "" if it is probably a typo.
         other_flags: Options that another parser of the command takes. A typo may mean one of them.
+        typed: The arguments that got a value from the latest command line.
     """
 
     def __init__(self, **settings: Any) -> None:
@@ -64,6 +101,12 @@ class Parser(argparse.ArgumentParser):
         super().__init__(allow_abbrev=False, **settings)
         self.advise: Callable[[str], str] = lambda _flag: ""
         self.other_flags: list[str] = []
+        self.typed: set[argparse.Action] = set()
+        self.register("action", None, _Store)
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
+        self.typed.clear()
+        return super().parse_known_args(args, namespace)
 
     def list_flags(self) -> list[str]:
         """List all its options, as they are typed."""
@@ -152,6 +195,7 @@ def add_options(parser: argparse.ArgumentParser, title: str, options: Sequence[O
             type=_choose_parser(option),
             choices=option.choices or None,
             metavar=metavar,
+            separator=option.separator,
             help=help_text.replace("%", "%%"),
         )
 
@@ -237,7 +281,12 @@ def jobs(text: str) -> int:
 
 def names(text: str) -> tuple[str, ...]:
     """Parse a comma-separated list; "none" stands for the empty list."""
-    return tuple(name for name in text.split(",") if name and name != "none")
+    listed = tuple(name for name in text.split(",") if name)
+    if "none" not in listed:
+        return listed
+    if set(listed) != {"none"}:
+        raise argparse.ArgumentTypeError(_NONE_WITH_NAMES)
+    return ()
 
 
 def settings(text: str) -> dict[str, Setting]:
@@ -249,8 +298,15 @@ def settings(text: str) -> dict[str, Setting]:
         name, _, value = word.partition("=")
         if not name or not value:
             raise argparse.ArgumentTypeError(f"must be name=value, with commas between them, not {name!r}")
-        values[name] = value
+        values = _merge_settings(values, {name: value})
     return values
+
+
+def _merge_settings(earlier: dict[str, Setting], later: dict[str, Setting]) -> dict[str, Setting]:
+    for name, value in later.items():
+        if earlier.get(name, value) != value:
+            warn(f"The setting {name} is given more than once; the last value is used.")
+    return earlier | later
 
 
 def _parse_seconds(text: str, above: float) -> float:

@@ -39,7 +39,7 @@ def _build_time_option(name: str, summary: str) -> Option:
 
 
 NORMAL_EXITS: Final = Option(
-    "normal_exits", "", "exit statuses that are allowed, such as 0,75, or any; the server is restarted"
+    "normal_exits", "", "exit statuses that are allowed, such as 0,75, or any; the server is restarted", separator=","
 )
 OPTIONS: Final = (
     _build_time_option("start_limit", "time until a new cluster must be ready"),

@@ -563,6 +563,7 @@ class Option(msgspec.Struct, frozen=True):
         metavar: What `--help` calls the value; by default, the name of its type. A float that is called
             TIME is in seconds, and also takes times such as "2m".
         is_implicit: Whether a plan leaves it out while it has its default. So older plans keep their digests.
+        separator: Between the items of a text that is a list, usually ",". Repeating the flag then adds to the list.
     """
 
     name: str
@@ -573,6 +574,7 @@ class Option(msgspec.Struct, frozen=True):
     least: int = -1_000_000_000
     metavar: str = ""
     is_implicit: bool = False
+    separator: str = ""
 
 
 class Disk(Protocol):

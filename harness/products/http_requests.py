@@ -29,8 +29,15 @@ READS: Final = {
     "add": "http_read_set",
 }
 """For each operation that changes something, the option that reads it back. Each falls back on `http_read`."""
+SEPARATORS: Final = {
+    "http_headers": "\n",
+    "http_done": ",",
+    "http_absent": ",",
+    "http_mismatch": ",",
+    "http_refused": ",",
+}
 OPTIONS: Final = tuple(
-    Option(name, default, summary, is_implicit=True)
+    Option(name, default, summary, is_implicit=True, separator=SEPARATORS.get(name, ""))
     for name, default, summary in (
         ("http_read", "", "HTTP: reads a key, and says where the value is: 'GET /items/{key} -> value'"),
         ("http_write", "", "HTTP: replaces the value of a key: 'PUT /items/{key} {value}'"),

@@ -133,7 +133,12 @@ class OwnServer(System):
     options = (
         Option("server", "", "command that starts a node: fills in {node} {host} {port} {peers} {data}"),
         Option("upgrade_server", "", "command of the next version, which replaces node after node during the run"),
-        Option("server_files", "", "files and folders that the server needs, copied to each node (docker, ssh)"),
+        Option(
+            "server_files",
+            "",
+            "files and folders that the server needs, copied to each node (docker, ssh)",
+            separator=",",
+        ),
         Option(
             "server_port",
             0,

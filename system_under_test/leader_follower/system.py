@@ -64,8 +64,15 @@ HELP = {
     "exactly_once": "clients retry an indeterminate write, and nodes apply it only once",
     "bug": "comma-separated planted bugs: see docs/explanation/planted-bugs.md",
 }
+SEPARATORS = {"members": ",", "bug": ","}
 OPTIONS = tuple(
-    Option(name, default=getattr(Configuration, name), help=text, choices=CHOICES.get(name, ()))
+    Option(
+        name,
+        default=getattr(Configuration, name),
+        help=text,
+        choices=CHOICES.get(name, ()),
+        separator=SEPARATORS.get(name, ""),
+    )
     for name, text in HELP.items()
 )
 

@@ -49,9 +49,20 @@ from splitbrain.harness.plan.plan import COMPOSE_FILES, Service, find_compose_fi
 
 OPTIONS: Final = (
     Option("compose_file", default=COMPOSE_FILES[0], help="compose: the file of the running project"),
-    Option("service", default="", help="compose: the services that form the cluster, with commas; empty: all"),
-    Option("call", "", "compose: the services that clients call, as app or app:8080; empty: all", is_implicit=True),
-    Option("hit", "", "compose: the services that faults aim at; empty: all", is_implicit=True),
+    Option(
+        "service",
+        default="",
+        help="compose: the services that form the cluster, with commas; empty: all",
+        separator=",",
+    ),
+    Option(
+        "call",
+        "",
+        "compose: the services that clients call, as app or app:8080; empty: all",
+        is_implicit=True,
+        separator=",",
+    ),
+    Option("hit", "", "compose: the services that faults aim at; empty: all", is_implicit=True, separator=","),
 )
 LOCK_POLL_S: Final = 0.1
 

@@ -20,7 +20,7 @@ class RunningEnvironment(Environment):
 
     name = "running"
     faults = frozenset({CLIENTS})
-    options = (Option("addresses", default="", help="running: HOST:PORT of each server, with commas"),)
+    options = (Option("addresses", default="", help="running: HOST:PORT of each server, with commas", separator=","),)
 
     def count(self, options: Mapping[str, Any]) -> int:
         return len(parse_addresses(options["addresses"]))

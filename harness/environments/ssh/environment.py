@@ -32,11 +32,16 @@ from splitbrain.harness.interfaces.system import System
 THREADS_PER_MACHINE: Final = 8
 
 OPTIONS: Final = (
-    Option("machines", default="", help="ssh: comma-separated [USER@]HOST[:PORT], one for each node"),
+    Option("machines", default="", help="ssh: comma-separated [USER@]HOST[:PORT], one for each node", separator=","),
     Option("machines_file", default="", help="ssh: a file with one machine per line"),
-    Option("ssh_key", default="", help="ssh: comma-separated private key files to try first"),
+    Option("ssh_key", default="", help="ssh: comma-separated private key files to try first", separator=","),
     Option("ssh_config", default="", help="ssh: the client's configuration; empty: ~/.ssh/config"),
-    Option("known_hosts", default="", help="ssh: comma-separated files of host keys; empty: ~/.ssh/known_hosts"),
+    Option(
+        "known_hosts",
+        default="",
+        help="ssh: comma-separated files of host keys; empty: ~/.ssh/known_hosts",
+        separator=",",
+    ),
     Option("strict_host_keys", default=True, help="ssh: refuse a machine whose host key is not known"),
     Option("jump", default="", help="ssh: jump host, as [USER@]HOST[:PORT]"),
     Option("sudo", default=False, help="ssh: run all commands with `sudo -n`"),
