@@ -22,7 +22,7 @@ from splitbrain.harness.cli import demo, matrix, run_options, runs
 from splitbrain.harness.cli.listing import find_workloads
 from splitbrain.harness.faults.catalogue import general_faults, usable_faults
 from splitbrain.harness.faults.fault import FaultKind
-from splitbrain.harness.interfaces.arguments import add_options
+from splitbrain.harness.interfaces.arguments import Parser, add_options
 from splitbrain.harness.interfaces.environment_kind import all_environments
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import System
@@ -156,7 +156,7 @@ def _format_help(action: argparse.Action) -> str:
 
 def _describe_options(options: Sequence[Option]) -> Blocks:
     """Yield a table of the options of a system, a workload or an environment, as --help words them."""
-    parser = argparse.ArgumentParser(add_help=False)
+    parser = Parser(add_help=False)
     add_options(parser, "options", options)
     yield from _describe_arguments(parser._actions)
 

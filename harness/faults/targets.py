@@ -62,6 +62,8 @@ def validate(target: str, nodes: Sequence[str]) -> None:
     if target in NAMED:
         return
     for name in target.split(","):
+        if name in NAMED and not _names_one_node(name, nodes):
+            raise PlanError(f"Target {target!r}: the group {name!r} cannot be part of a list. Name it alone.")
         if not _names_one_node(name, nodes):
             raise PlanError(
                 f"Target {target!r}: there is no node or group {name!r}.{suggest_name(name, [*NAMED, *nodes])}"
