@@ -36,8 +36,8 @@ if TYPE_CHECKING:
     from splitbrain.harness.runs.execute import execute
     from splitbrain.harness.runs.finished import FinishedRun
     from splitbrain.harness.runs.observer import Observer
-    from splitbrain.harness.runs.resolve import Test, resolve
-    from splitbrain.harness.testing.plans import run_plan
+    from splitbrain.harness.runs.resolve import Test
+    from splitbrain.harness.testing.plans import resolve, run_plan
     from splitbrain.harness.testing.seeds import simulate
     from splitbrain.harness.verdicts.fault_facts import Verbs
     from splitbrain.harness.verdicts.result import Result
@@ -62,8 +62,8 @@ else:
         "harness.judging.judge": ("judge",),
         "harness.publishing.keep": ("keep",),
         "harness.runs.observer": ("Observer",),
-        "harness.runs.resolve": ("Test", "resolve"),
-        "harness.testing.plans": ("run_plan",),
+        "harness.runs.resolve": ("Test",),
+        "harness.testing.plans": ("resolve", "run_plan"),
         "harness.testing.seeds": ("simulate",),
         "checkers.core.recheck": ("verify",),
         "checkers.datatypes.unique_ids": ("UniqueIds",),

@@ -11,6 +11,9 @@ import pymysql
 from pymysql.cursors import DictCursor
 
 from splitbrain.harness import products as sb
+from splitbrain.harness.interfaces.conditions import (
+    TRANSACTIONS,
+)
 from splitbrain.harness.products.sql import INSERT, LEVELS
 
 OPERATOR_S = 30
@@ -50,6 +53,7 @@ ISOLATION = sb.Option(
     default="repeatable-read",  # as in the servers themselves
     help="isolation level of transactions",
     choices=LEVELS,
+    applies=TRANSACTIONS,
 )
 ISOLATION_LEVELS = {
     "serializable": "strict-serializable",

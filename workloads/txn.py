@@ -22,6 +22,11 @@ from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.scans import WRITES
+from splitbrain.harness.interfaces.conditions import (
+    Condition,
+    RunTraits,
+    when_option,
+)
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import SLOW_REQUEST
 from splitbrain.harness.plan import Plan
@@ -94,6 +99,10 @@ class TxnOps:
         return self
 
 
+def _has_registers(run: RunTraits) -> bool:
+    return bool(run.plan.options["values"] or run.plan.options["writes"])
+
+
 @dataclass(frozen=True)
 class TxnWorkload(Workload):
     """Transactions on rotating keys, judged by the plan's isolation level."""
@@ -108,8 +117,13 @@ class TxnWorkload(Workload):
         Option("ops-per-key", 100, "steps after which a key is replaced by a fresh one"),
         Option("steps", 4, "steps in a transaction, at most", least=1),
         Option("reads", 0.5, "share of reads"),
-        Option("writes", 0.0, "share of steps on registers instead of lists"),
-        Option("updates", 0.0, "share of writes to registers that read them before"),
+        Option("writes", 0.0, "share of steps on registers instead of lists", applies=when_option("values", 0)),
+        Option(
+            "updates",
+            0.0,
+            "share of writes to registers that read them before",
+            applies=Condition("--writes or --values", _has_registers, option="writes"),
+        ),
         Option("values", 0, "how many different values are written, all to registers (0: every value is new)", least=0),
         SLOW_MS,
     )

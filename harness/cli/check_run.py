@@ -14,7 +14,7 @@ from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import BudgetError, HistoryError, UsageError
 from splitbrain.harness.cli.check_result import REPORTS_END, CheckResult, with_story, with_story_of_excerpt
-from splitbrain.harness.judging.choosing import apply_process_options
+from splitbrain.harness.judging.choosing import apply_process_options, warn_of_idle_pool
 from splitbrain.harness.judging.judge import with_failure
 from splitbrain.harness.judging.loading import load_history, read_within
 from splitbrain.harness.judging.long_history import judge_long_file
@@ -104,6 +104,7 @@ def _check_long_run(run: Run, checkers: Sequence[Checker], options: CheckOptions
 def _with_process_options(test: Test, options: CheckOptions) -> Test:
     header = test.workload.header(test.plan)
     checkers = tuple(apply_process_options(checker, options, header) for checker in test.checkers)
+    warn_of_idle_pool(checkers, options)
     return dataclasses.replace(test, checkers=checkers)
 
 

@@ -13,7 +13,8 @@ from splitbrain.harness.environments.doctor import examine
 from splitbrain.harness.environments.ssh.environment import OPTIONS
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.interfaces.environment_kind import all_environments
+from splitbrain.harness.interfaces.environment_kind import all_environments, find_environment
+from splitbrain.harness.plan.flags import format_flag
 from splitbrain.reports.terminal.doctor import print_details, print_overview
 
 EPILOG: Final = """examples:
@@ -36,6 +37,11 @@ def build_parser() -> Parser:
     parser.add_argument("environment", nargs="?", choices=names, metavar="ENVIRONMENT", help="details of: %(choices)s")
     parser.add_argument("--json", action="store_true", help="print every check, as one JSON array")
     arguments.add_options(parser, "machines, for ssh", OPTIONS)
+    parser.restrict(
+        *(format_flag(option.name) for option in OPTIONS),
+        reason="it needs `doctor ssh`",
+        when=lambda args: args.environment is not None and not find_environment(args.environment).is_remote,
+    )
     return parser
 
 

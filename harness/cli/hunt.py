@@ -13,7 +13,7 @@ import msgspec
 from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import SplitbrainError, UsageError
-from splitbrain.harness.base.output import escape_line
+from splitbrain.harness.base.output import escape_line, warn
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import FinishedRound, Hunt, HuntOptions, write_report
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
@@ -25,6 +25,10 @@ from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.publishing.progress import StatusLine
 from splitbrain.harness.publishing.records import read_story
+from splitbrain.harness.runs.ignored_options import (
+    Configuration,
+    describe_overridden,
+)
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, select
 from splitbrain.harness.verdicts.verdict import EXIT_CODES, FAILED
 from splitbrain.reports.terminal.hunt import format_summary, wrap
@@ -32,6 +36,7 @@ from splitbrain.reports.terminal.report import print_verdict
 
 SINGLE_KINDS: Final = ("partition", "kill")
 """The default kinds of faults for --single-faults."""
+SCHEDULE_FIELDS: Final = ("interval_s", "duration_s", "combine", "episodes", "faults")
 REDUCED_MAX: Final = 3
 """How many rounds with findings are reduced. Each may take minutes."""
 _ONLY_FOR_RUN: Final = {
@@ -98,6 +103,8 @@ def main(argv: Sequence[str]) -> int:
         base_image=run_args.base_image,
         on_round=lambda ended: _print_round(ended, as_json=args.json, keeps_going=args.keep_going),
     )
+    given = Configuration(run_args.given, hunt.swarm.list_tests(), varies_options=not args.single_faults)
+    plan_arguments.warn_of_ignored(given)
     if args.executor is None:
         require_available(hunt.swarm.test)
 
@@ -136,6 +143,9 @@ def _parse_plan(
     for name, advice in _ONLY_FOR_RUN.items():
         if getattr(run_args, name):
             raise UsageError(f"splitbrain hunt does not take --{name}: {advice}.")
+    if args.single_faults:
+        for sentence in describe_overridden(run_args.given, SCHEDULE_FIELDS, "--single-faults schedules each fault"):
+            warn(sentence)
     if args.round_time is not None:
         fields["time_limit_s"] = args.round_time
     return run_args, fields

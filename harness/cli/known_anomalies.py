@@ -41,6 +41,16 @@ def build_parser() -> Parser:
     add_campaign_options(parser)
     arguments.add_store(parser)
     arguments.add_json(parser)
+    parser.restrict(
+        "--controls",
+        "--jobs",
+        "--executor",
+        "--shard",
+        "--store",
+        "--json",
+        reason="--list runs nothing",
+        when=lambda args: args.listed,
+    )
     return parser
 
 

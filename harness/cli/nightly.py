@@ -39,6 +39,9 @@ from splitbrain.harness.cli.subject import allow_system_file
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import format_flag
+from splitbrain.harness.runs.ignored_options import (
+    Configuration,
+)
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, resolve, select
 
 _ONLY_FOR_RUN: Final = ("plan", "twice", "json", "base_image", "runs", "matrix")
@@ -88,9 +91,13 @@ def main(argv: Sequence[str]) -> int:
     # Mistakes are refused now, not hours into the night.
     shard = args.shard or WHOLE
     resolved = [written.resolve(night.runs) for written in configurations]
+    given = [Configuration(written.given, [resolve(written.fields)]) for written in configurations]
     hunts = []
     for written, options in zip(hunt_configurations, night.hunts, strict=True):
-        hunts.append(Hunt(written.fields, options, shard=shard))
+        hunt = Hunt(written.fields, options, shard=shard)
+        hunts.append(hunt)
+        given.append(Configuration(written.given, hunt.swarm.list_tests(), varies_options=True))
+    plan_arguments.warn_of_ignored(*given)
     if args.dry:
         _print_night(resolved, hunts, night.hunts)
         if args.executor is None:  # otherwise the runs are made on other machines
@@ -186,5 +193,5 @@ def parse_configurations(night: NightFile, folder: Path, words: Sequence[str], s
             if getattr(args, name):
                 what = "a second file" if name == "plan" else format_flag(name)
                 raise UsageError(f"splitbrain nightly does not take {what}.")
-        configurations.append(replace(written, fields=completed))
+        configurations.append(replace(written, fields=completed, given=args.given))
     return configurations

@@ -15,12 +15,17 @@ from typing import Any
 
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.output import warn
 from splitbrain.harness.cli import run_options
 from splitbrain.harness.cli.subject import Subject, allow_system_file, find_subject
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
-from splitbrain.harness.plan.plan import Fields, merge_fields, read_fields
+from splitbrain.harness.plan.plan import Fields, is_whole, merge_fields, read_fields
+from splitbrain.harness.runs.ignored_options import (
+    Configuration,
+    describe_ignored,
+)
 from splitbrain.harness.runs.resolve import Test, resolve, select
 
 
@@ -42,7 +47,7 @@ def parse_fields(
 
     Returns:
         The options with the plan file as `plan`, and the fields of the plan that are set, for `resolve`. The seed is
-        always set.
+        always set. The option `given` has what the user has set, which excludes the fields of a stored plan.
 
     Raises:
         UsageError, PlanError: An argument or the plan file is wrong.
@@ -73,7 +78,9 @@ def parse_fields(
     args = parser.parse_args(subject.options)
     args.plan = subject.plan
 
-    fields = merge_fields(fields, _collect_typed_fields(args))
+    typed = _collect_typed_fields(args)
+    args.given = merge_fields({} if is_whole(fields) else fields, typed) | _find_typed(args, ["base_image"])
+    fields = merge_fields(fields, typed)
     _require_utf8(fields)
     if "seed" not in fields:
         fields["seed"] = _choose_seed(is_shard=args.shard is not None)
@@ -83,6 +90,12 @@ def parse_fields(
 def read_plan_file(path: Path) -> dict[str, Any]:
     """Return the fields that a plan file sets, as `splitbrain run FILE` reads them."""
     return _read_subject(Subject(plan=path), {})
+
+
+def warn_of_ignored(*configurations: Configuration) -> None:
+    """Print a warning for each option that applies to none of a command's runs."""
+    for sentence in describe_ignored(configurations):
+        warn(sentence)
 
 
 def hint_at_time_limit(args: argparse.Namespace, plan: Plan) -> None:
@@ -105,6 +118,7 @@ def _parse_early_options(command: str, words: Sequence[str]) -> argparse.Namespa
         parser.add_argument(flag)
     parser.add_argument("--check", type=arguments.names)
     parser.add_argument("--promises", type=arguments.names)
+    early: argparse.Namespace
     early, _ = parser.parse_known_args(words)
     return early
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import os
 import sys
 import webbrowser
@@ -61,7 +62,18 @@ def build_parser() -> Parser:
     )
     arguments.add_store(parser)
     arguments.add_known(parser)
+    parser.restrict(
+        "--store", reason="RUN is a path, and is not looked up in a store", when=lambda args: args.run is not None
+    )
+    parser.restrict(
+        "--known", reason="only the viewer and the HTML report of a whole store show marks", when=_shows_no_marks
+    )
     return parser
+
+
+def _shows_no_marks(args: argparse.Namespace) -> bool:
+    is_store = args.run is not None and args.run.is_dir() and not (args.run / "plan.json").exists()
+    return not (is_store and (args.web or _has_terminal()))
 
 
 def main(argv: Sequence[str]) -> int:

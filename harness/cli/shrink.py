@@ -20,14 +20,18 @@ from splitbrain.harness.campaigns.reduction import (
     reduce_finding,
     shrink_simulated,
 )
+from splitbrain.harness.cli.plan_arguments import warn_of_ignored
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.stored_runs import find_latest, find_run
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.plan.plan import read_fields
+from splitbrain.harness.plan.plan import Fields, is_whole, merge_fields, read_fields
 from splitbrain.harness.products.choices import COMMANDS, with_commands
+from splitbrain.harness.runs.ignored_options import (
+    Configuration,
+)
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.harness.shrink.shrinker import ShrinkResult
 
@@ -72,13 +76,15 @@ def main(argv: Sequence[str]) -> int:
         if not args.json:
             sys.stderr.write(f"  {line}\n")
 
+    commands = arguments.collect_given_options(args)
     source = find_run(args.run or find_latest(store))
     if source.is_file() and not _is_plan_of_real_run(source):
-        reduced = shrink_simulated(_resolve_file(source), store, args.time_limit, args.jobs, args.anomaly, report)
+        test = _resolve_file(source, commands)
+        reduced = shrink_simulated(test, store, args.time_limit, args.jobs, args.anomaly, report)
     else:
         is_named_plan = source.is_file() and source == args.run  # by naming plan.json, the user says that they trust it
         run = open_run(source.parent) if is_named_plan else _open_trusted(source)
-        plan = resolve(with_commands(run.plan(), arguments.collect_given_options(args))).plan
+        plan = resolve(with_commands(run.plan(), commands)).plan
         reduced = reduce_finding(
             run, plan, store, time_limit_s=args.time_limit, jobs=args.jobs, anomaly=args.anomaly, report=report
         )
@@ -129,12 +135,15 @@ def _print_listing(reduced: ReducedFinding, shrunk: ShrinkResult) -> None:
     )
 
 
-def _resolve_file(path: Path) -> Test:
+def _resolve_file(path: Path, commands: Fields) -> Test:
     fields = read_fields(path)
     selection = select(fields)
     if not selection.environment.is_simulated:
         raise UsageError(f"{path} is a plan for {selection.plan.on}. Run it, and name the directory of a failing run.")
-    return resolve(fields)
+    test = resolve(fields)
+    given = merge_fields({} if is_whole(fields) else fields, {"options": commands})
+    warn_of_ignored(Configuration(given, [test]))
+    return test
 
 
 _EXAMPLES: Final = """examples:

@@ -9,6 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from splitbrain.harness.interfaces.conditions import (
+    CLOCK_FAULTS,
+)
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import System
 
@@ -17,6 +20,7 @@ CLOCK_METHOD: Final = Option(
     default="auto",
     help="docker, local: how clocks are shifted; auto: vdso on x86-64, else libfaketime",
     choices=("auto", "vdso", "libfaketime"),
+    applies=CLOCK_FAULTS,
 )
 X86_64: Final = "x86_64"
 REMEDY: Final = "use --clock-method vdso on an x86-64 machine"

@@ -161,6 +161,7 @@ class FaultKind:
         slot: The setting that it changes: "cut", "shape", "clock", ... Faults with the same slot never hit the same
             node, and link faults with the same slot never overlap. "" if the fault conflicts with no other.
         target: A fixed target that overrides the plan's; "" for none.
+        has_shape: Whether the plan's `partition` decides which links it cuts.
         hits_programs: Whether it can hit one program of a node, if the target names one.
         uses: The parts of a capability that it uses, if some machines lack just those: "memory limit", or "disk " and
             a breakage, as in "disk full".
@@ -202,6 +203,7 @@ class FaultKind:
     family: Family | None = None
     real_event: str = ""
     differs: str = ""
+    has_shape: bool = False
 
     def __post_init__(self) -> None:
         try:

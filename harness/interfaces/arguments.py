@@ -102,11 +102,22 @@ class Parser(argparse.ArgumentParser):
         self.advise: Callable[[str], str] = lambda _flag: ""
         self.other_flags: list[str] = []
         self.typed: set[argparse.Action] = set()
+        self._restrictions: list[tuple[str, str, Callable[[argparse.Namespace], bool]]] = []
         self.register("action", None, _Store)
+
+    def restrict(self, *flags: str, reason: str, when: Callable[[argparse.Namespace], bool]) -> None:
+        """Declare `when` flags are ignored. A user who types one then gets a warning that ends with `reason`."""
+        self._restrictions += [(flag, reason, when) for flag in flags]
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
         self.typed.clear()
-        return super().parse_known_args(args, namespace)
+        parsed, rest = super().parse_known_args(args, namespace)
+        for flag, reason, is_ignored in self._restrictions:
+            action = self._option_string_actions[flag]
+            is_typed = action in self.typed or getattr(parsed, action.dest) is True  # a switch has no value
+            if is_typed and is_ignored(parsed):
+                warn(f"{flag} does not apply: {reason}.")
+        return parsed, rest
 
     def list_flags(self) -> list[str]:
         """List all its options, as they are typed."""
@@ -176,7 +187,7 @@ def print_json(data: Any) -> None:
     sys.stdout.write(text + "\n")
 
 
-def add_options(parser: argparse.ArgumentParser, title: str, options: Sequence[Option]) -> None:
+def add_options(parser: Parser, title: str, options: Sequence[Option]) -> None:
     """Add the options of a system, a workload or an environment, under the heading `title`.
 
     Each becomes `--name`, and is parsed into the attribute `option:name`; `collect_given_options` collects them.

@@ -20,6 +20,10 @@ from typing import Any, Final
 
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.history.servers import Limit, LimitName
+from splitbrain.harness.interfaces.conditions import (
+    FAULTS,
+    Condition,
+)
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan.flags import format_flag
 
@@ -32,25 +36,33 @@ ESTIMATED_STOP_S: Final = 5.0
 RUN_S_MIN: Final = 30.0
 LIMIT_S_MAX: Final = 86_400
 STATUSES: Final = range(256)
+WATCHED: Final = Condition("an environment that sees the servers' processes", lambda run: run.has_processes)
+STOPPED: Final = Condition(
+    "real servers that splitbrain can stop", lambda run: run.has_processes and not run.is_simulated
+)
 
 
-def _build_time_option(name: str, summary: str) -> Option:
-    return Option(name, 0.0, f"{summary}; 0: the system's", least=0, most=LIMIT_S_MAX, metavar="TIME")
+def _build_time_option(name: str, summary: str, applies: Condition | None = None) -> Option:
+    return Option(name, 0.0, f"{summary}; 0: the system's", least=0, most=LIMIT_S_MAX, metavar="TIME", applies=applies)
 
 
 NORMAL_EXITS: Final = Option(
-    "normal_exits", "", "exit statuses that are allowed, such as 0,75, or any; the server is restarted", separator=","
+    "normal_exits",
+    "",
+    "exit statuses that are allowed, such as 0,75, or any; the server is restarted",
+    separator=",",
+    applies=WATCHED,
 )
 OPTIONS: Final = (
     _build_time_option("start_limit", "time until a new cluster must be ready"),
     _build_time_option("recovery_limit", "time until it must be ready after the faults"),
-    _build_time_option("stop_limit", "time until a server must exit when asked"),
-    _build_time_option("election_time", "time that faults wait for a new leader"),
-    Option("elects", True, "false if nothing replaces a dead leader"),
+    _build_time_option("stop_limit", "time until a server must exit when asked", STOPPED),
+    _build_time_option("election_time", "time that faults wait for a new leader", FAULTS),
+    Option("elects", True, "false if nothing replaces a dead leader", applies=FAULTS),
     Option("converges", True, "false if replicas may differ for good; they are then not audited"),
     NORMAL_EXITS,
-    Option("crash_log", "", "regular expression of further log lines that mean a crash"),
-    Option("harmless_log", "", "regular expression of log lines that only look like a crash"),
+    Option("crash_log", "", "regular expression of further log lines that mean a crash", applies=WATCHED),
+    Option("harmless_log", "", "regular expression of log lines that only look like a crash", applies=WATCHED),
 )
 """The options that every system has. A plan stores only those that it sets."""
 

@@ -23,6 +23,7 @@ import msgspec
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.servers import Overrun, ServerExit
+from splitbrain.harness.interfaces.conditions import Condition
 from splitbrain.harness.interfaces.product_protocol import Image, Members
 from splitbrain.harness.plan.plan import Service
 from splitbrain.harness.plan.script import FileOperation, Trigger
@@ -564,6 +565,7 @@ class Option(msgspec.Struct, frozen=True):
             TIME is in seconds, and also takes times such as "2m".
         is_implicit: Whether a plan leaves it out while it has its default. So older plans keep their digests.
         separator: Between the items of a text that is a list, usually ",". Repeating the flag then adds to the list.
+        applies: What a run must have for the option to matter. A user who sets it for another run gets a warning.
     """
 
     name: str
@@ -575,6 +577,7 @@ class Option(msgspec.Struct, frozen=True):
     metavar: str = ""
     is_implicit: bool = False
     separator: str = ""
+    applies: Condition | None = None
 
 
 class Disk(Protocol):

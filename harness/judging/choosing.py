@@ -14,11 +14,12 @@ from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.untimed import adapt_to_event_order
 from splitbrain.checkers.models import is_model
 from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.output import warn
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.infer_model import guess_model
 from splitbrain.harness.history.validate import MODELS
 from splitbrain.harness.judging import suites
-from splitbrain.harness.judging.models import refuse_ignored_options
+from splitbrain.harness.judging.models import refuse_ignored_options, warn_of_ignored_options
 from splitbrain.harness.judging.options import CheckOptions, parse_session_definition
 
 
@@ -32,6 +33,7 @@ def choose_checkers(history: History, options: CheckOptions) -> list[Checker]:
     checkers = [
         apply_process_options(checker, options, header) for checker in choose_unwrapped_checkers(history, options)
     ]
+    warn_of_idle_pool(checkers, options)
     return [adapt_to_event_order(checker, header) for checker in checkers]
 
 
@@ -60,10 +62,22 @@ def apply_process_options(checker: Checker, options: CheckOptions, header: Heade
     return checker
 
 
+def warn_of_idle_pool(checkers: Sequence[Checker], options: CheckOptions) -> None:
+    """Warn if `apply_process_options` gave the workers of --jobs or --executor to none of these checkers."""
+    if options.pool is None:
+        return
+    from splitbrain.harness.judging.by_key import Divided
+
+    if not any(isinstance(checker, Divided) for checker in checkers):
+        warn("--jobs and --executor do not apply: these checkers cannot divide the history by key.")
+
+
 def _create_checkers(history: History, options: CheckOptions) -> list[Checker]:
     model = history.header.model
     rows = history.operations
     functions = {rows.fs[code] for code in rows.function_codes()}
+    if is_model(model):
+        warn_of_ignored_options(options, model)
     if options.checkers:
         chosen = suites.create_checkers(options.checkers)
         suites.require_fit(chosen, model, functions)

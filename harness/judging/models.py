@@ -9,6 +9,7 @@ import msgspec
 from splitbrain.checkers import models
 from splitbrain.checkers.models import Model
 from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.output import warn
 from splitbrain.harness.history import History
 from splitbrain.harness.history.validate import find_functions
 from splitbrain.harness.judging.options import CheckOptions
@@ -28,6 +29,18 @@ def refuse_ignored_options(options: CheckOptions, name: str) -> None:
     has_single_reads = not model.is_transactional and ("read" in functions or "get" in functions)
     if options.nil_reads == "unknown" and not has_single_reads:
         raise UsageError(f"--nil-reads is about single reads and gets, not about the model {name}: leave it out.")
+
+
+def warn_of_ignored_options(options: CheckOptions, name: str) -> None:
+    """Warn of options that do not suit the named model, where `refuse_ignored_options` lets them pass."""
+    functions = find_functions(models.model(name).name)
+    if options.fail_cas and functions and "cas" not in functions:  # a model without functions allows any
+        warn(f"--fail-cas does not apply: the model {name} has no cas.")
+    if options.checkers:  # a custom checker may read the option, so this is no error
+        try:
+            refuse_ignored_options(options, name)
+        except UsageError as error:
+            warn(str(error))
 
 
 def _refuse_level(level_name: str, model: Model, name: str) -> None:

@@ -23,6 +23,8 @@ Fields = Mapping[str, Any]
 """The fields of a plan that a user has set, by name."""
 FAULT_FIELDS: Final = ("nemesis", "target", "partition", "interval_s", "duration_s", "combine", "faults")
 """The fields with which a user chooses faults, instead of the default episodes."""
+TABLES: Final = ("options", "thresholds", "world")
+"""The fields that hold several settings."""
 MOVE_FIELD: Final = "It is a field of the plan: move its line above [options]."
 COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """The names that Compose looks for, in its order. The first is our default."""
@@ -277,7 +279,7 @@ def replace_fault_aliases(plan: Plan) -> Plan:
 
 
 def merge_fields(base: Fields, changes: Fields) -> dict[str, Any]:
-    """Return the fields of `base` with `changes`. Options and thresholds are changed one by one.
+    """Return the fields of `base` with `changes`. The settings in `TABLES` are changed one by one.
 
     >>> merge_fields({"nodes": 3, "options": {"read": "leader"}}, {"options": {"fsync": "never"}})
     {'nodes': 3, 'options': {'read': 'leader', 'fsync': 'never'}}
@@ -288,10 +290,15 @@ def merge_fields(base: Fields, changes: Fields) -> dict[str, Any]:
     if changes.get("check"):  # it overrides its older spellings, as any option overrides a plan file
         for name in {"checkers", "level"}.difference(changes):
             merged.pop(name, None)
-    for name in ("options", "thresholds"):
+    for name in TABLES:
         if isinstance(base.get(name), Mapping) and isinstance(changes.get(name), Mapping):
             merged[name] = {**base[name], **changes[name]}
     return merged
+
+
+def is_whole(fields: Fields) -> bool:
+    """Whether splitbrain wrote these fields, as in a run's plan.json: no user spells out all of them."""
+    return all(name in fields for name in (*FAULT_FIELDS, *TABLES, "operations"))
 
 
 def read_fields(path: Path) -> dict[str, Any]:

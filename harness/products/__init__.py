@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from splitbrain.harness.interfaces.conditions import Condition, when_option
 from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.interfaces.product_protocol import Digest, Members, Node, Start, Status
 from splitbrain.harness.interfaces.protocols import Option
@@ -19,6 +20,7 @@ from splitbrain.harness.promises.table import Break, PromiseTable, stale_reads
 __all__ = [
     "LARGE_VALUE",
     "Break",
+    "Condition",
     "Digest",
     "Elastic",
     "JsonStream",
@@ -48,4 +50,5 @@ __all__ = [
     "request_json",
     "stale_reads",
     "wheel",
+    "when_option",
 ]

@@ -21,6 +21,9 @@ from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.answers import MALFORMED, AnswerCheck
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.conditions import (
+    Condition,
+)
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Cluster, Option
 from splitbrain.harness.interfaces.system import VALUE_BYTES_MAX, GivenClients, System
@@ -45,6 +48,9 @@ CHECK_CLIENT: Final = Option(
     default=True,
     help="whether a client program is checked against the rules before the run",
     is_implicit=True,
+    applies=Condition(
+        "a client program, not a URL", lambda run: not re.match(r"\w+://", str(run.plan.options.get("client")))
+    ),
 )
 CHECK_S: Final = 45.0
 """After this time, the run goes on without the rest of the check."""

@@ -18,6 +18,9 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from splitbrain.harness.base.errors import PlanError, suggest_name
+from splitbrain.harness.interfaces.conditions import (
+    when_set,
+)
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan.flags import format_flag
 
@@ -36,8 +39,14 @@ SEPARATORS: Final = {
     "http_mismatch": ",",
     "http_refused": ",",
 }
+CONDITIONS: Final = {
+    "http_read_list": when_set("http_append"),
+    "http_read_set": when_set("http_add"),
+    "http_read_counter": when_set("http_increment"),
+    "http_mismatch": when_set("http_cas"),
+}
 OPTIONS: Final = tuple(
-    Option(name, default, summary, is_implicit=True, separator=SEPARATORS.get(name, ""))
+    Option(name, default, summary, is_implicit=True, separator=SEPARATORS.get(name, ""), applies=CONDITIONS.get(name))
     for name, default, summary in (
         ("http_read", "", "HTTP: reads a key, and says where the value is: 'GET /items/{key} -> value'"),
         ("http_write", "", "HTTP: replaces the value of a key: 'PUT /items/{key} {value}'"),

@@ -21,6 +21,9 @@ from typing import Any, Final
 
 from splitbrain.harness.history.functions import OPENING_BALANCE
 from splitbrain.harness.history.scans import COMPARISONS, SCANS, WRITES
+from splitbrain.harness.interfaces.conditions import (
+    TRANSACTIONS,
+)
 from splitbrain.harness.interfaces.product_protocol import Members, Node
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import LARGE_VALUE
@@ -60,7 +63,11 @@ READ_OPTION: Final = Option(
     choices=("auto", "primary", "replica"),
 )
 ISOLATION_OPTION: Final = Option(
-    name="isolation", default="read-committed", help="isolation level of transactions", choices=LEVELS
+    name="isolation",
+    default="read-committed",
+    help="isolation level of transactions",
+    choices=LEVELS,
+    applies=TRANSACTIONS,
 )
 SQL_OPTIONS: Final = (READ_OPTION, ISOLATION_OPTION)
 

@@ -14,6 +14,10 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS, format_flag
 from splitbrain.harness.plan.plan import FAULT_FIELDS
 from splitbrain.harness.products.client_urls import is_url
+from splitbrain.harness.runs.ignored_options import (
+    find_changed_fields,
+    find_ignored,
+)
 from splitbrain.harness.runs.resolve import fill_in_options, select
 
 FROM_FILE: Final = "splitbrain run plan.json"
@@ -28,6 +32,8 @@ def repeat_command(plan: Plan) -> str:
     is_printable = all(str(value).isprintable() for value in plan.options.values())
     if plan.faults is not None or plan.operations is not None or plan.list_own_faults() or not is_printable:
         return FROM_FILE
+    if _has_ignored_options(plan):
+        return FROM_FILE  # as flags they would cause warnings, and without them the plan has another digest
     plan = plan.masked()
     defaults = _find_defaults(plan)
     words = ["splitbrain", "run"]
@@ -56,6 +62,14 @@ def repeat_command(plan: Plan) -> str:
 def add_folder(command: str, folder: Path) -> str:
     """Make a result of `repeat_command` work outside the run's folder. A verdict has no path, since runs are moved."""
     return shlex.join(["splitbrain", "run", str(folder / "plan.json")]) if command == FROM_FILE else command
+
+
+def _has_ignored_options(plan: Plan) -> bool:
+    try:
+        selection = select(plan)
+        return bool(find_ignored(find_changed_fields(selection), selection))
+    except PlanError:  # the run may come from a machine with other plugins
+        return False
 
 
 def _is_practice_store(plan: Plan) -> bool:

@@ -6,10 +6,12 @@ import re
 from pprint import pformat
 from typing import Any, Final
 
-import msgspec
-
 from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.ignored_options import (
+    find_changed_fields,
+    find_ignored,
+)
 from splitbrain.harness.runs.resolve import select
 from splitbrain.harness.verdicts.verdict import Anomaly
 
@@ -38,17 +40,16 @@ def name_test(anomaly: Anomaly) -> str:
 def render_test(plan: Plan, anomaly: Anomaly) -> str:
     """Return the source of a Python test that fails as long as this plan shows an anomaly."""
     sentence = escape_line(anomaly.sentence).replace("\\", "\\\\").replace('"', '\\"')  # escaped for the docstring
-    fields = pformat(_find_changed_fields(plan), width=110, sort_dicts=False)
+    fields = pformat(_find_needed_fields(plan), width=110, sort_dicts=False)
     return TEST_TEMPLATE.format(sentence=sentence, plan=fields, name=name_test(anomaly))
 
 
-def _find_changed_fields(plan: Plan) -> dict[str, Any]:
-    """The fields and options that differ from the defaults of the plan's system."""
-    defaults = msgspec.to_builtins(select({"system": plan.system}).plan)
-    defaults["system"] = Plan().system  # the test must still name any other system
-    default_options = {option.name: option.default for option in select(plan).options}
-    fields: dict[str, Any] = msgspec.to_builtins(plan)
-    fields["options"] = {name: value for name, value in plan.options.items() if value != default_options.get(name)}
-    if plan.faults is not None:
-        del fields["nemesis"]  # it follows from the faults
-    return {name: value for name, value in fields.items() if value != defaults[name]}
+def _find_needed_fields(plan: Plan) -> dict[str, Any]:
+    """The fields and options that differ from the defaults of the plan's system, and still apply after shrinking."""
+    selection = select(plan)
+    fields = find_changed_fields(selection)
+    for path in find_ignored(fields, selection):
+        table, _, name = path.rpartition(".")
+        settings = fields[table] if table else fields
+        del settings[name]
+    return fields

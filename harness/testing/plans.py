@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -14,15 +15,53 @@ from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import Fields
+from splitbrain.harness.plan.plan import Fields, is_whole
 from splitbrain.harness.publishing.keep import begin_run, keep
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.ignored_options import (
+    Configuration,
+    describe_ignored,
+    find_changed_fields,
+)
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly
-from splitbrain.harness.runs.resolve import Test, require_available, resolve
+from splitbrain.harness.runs.resolve import Test, require_available, select
+from splitbrain.harness.runs.resolve import resolve as resolve_quietly
 
 if TYPE_CHECKING:
     from splitbrain.workloads.protocol import Workload
+
+
+def resolve(
+    plan: Plan | Fields,
+    *,
+    system: System | None = None,
+    workload: Workload | None = None,
+    base_image: str | None = None,
+) -> Test:
+    """Return the test that a plan describes, and issue a `UserWarning` for each option that does not apply to it.
+
+    Args:
+        plan: A whole plan, or the fields that differ from the system's defaults.
+        system, workload: Objects of your own, instead of those that the plan names.
+        base_image: For docker: the image that node images are built from.
+
+    Raises:
+        PlanError, InfrastructureError: `splitbrain run` would reject the plan.
+    """
+    test = resolve_quietly(plan, system=system, workload=workload, base_image=base_image)
+    given = {}
+    if isinstance(plan, Plan):
+        if plan != test.plan:  # otherwise splitbrain has written it
+            changed = find_changed_fields(select(plan, system=system, workload=workload))
+            given = {name: value for name, value in changed.items() if value != getattr(Plan(), name)}
+    elif not is_whole(plan):
+        given = dict(plan)
+    if base_image is not None:
+        given["base_image"] = base_image
+    for sentence in describe_ignored([Configuration(given, [test])]):
+        warnings.warn(sentence, stacklevel=2)
+    return test
 
 
 def run_plan(

@@ -59,6 +59,9 @@ class BugSetting:
         fields["options"] = {**dict(self.options), "bug": bug}
         fields["world"] = dict(self.world)
         fields["thresholds"] = {"recovery_s_max": fields.pop("recovery_s_max")}
+        if not self.nemesis:
+            for name in ("target", "partition", "interval_s", "duration_s", "combine"):
+                del fields[name]
         return fields
 
 

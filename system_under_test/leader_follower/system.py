@@ -12,6 +12,9 @@ from typing import Any
 from splitbrain import harness
 from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.history.circumstances import CATCHING_UP_MS, ClusterStatus
+from splitbrain.harness.interfaces.conditions import (
+    when_option,
+)
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Machine, Option
 from splitbrain.harness.products import LARGE_VALUE, Lifecycle, Members, Node, Recipe, Start, Status, System
 
@@ -65,6 +68,12 @@ HELP = {
     "bug": "comma-separated planted bugs: see docs/explanation/planted-bugs.md",
 }
 SEPARATORS = {"members": ",", "bug": ","}
+CONDITIONS = {
+    "fsync_interval_ms": when_option("fsync", "interval"),
+    "lease_ms": when_option("lease", "monotonic", "wall"),
+    "drift_ppm": when_option("lease", "monotonic", "wall"),
+    "max_lag_ms": when_option("read", "bounded"),
+}
 OPTIONS = tuple(
     Option(
         name,
@@ -72,6 +81,7 @@ OPTIONS = tuple(
         help=text,
         choices=CHOICES.get(name, ()),
         separator=SEPARATORS.get(name, ""),
+        applies=CONDITIONS.get(name),
     )
     for name, text in HELP.items()
 )

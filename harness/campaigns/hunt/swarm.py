@@ -168,6 +168,10 @@ class Swarm:
         """Whether the user has left the workload open."""
         return self._setups.chooses_workload
 
+    def list_tests(self) -> list[Test]:
+        """List one test for each workload that rounds can have."""
+        return list(self._setups.tests.values())
+
     def _list_crash_kinds(self) -> list[str]:
         available = available_faults(self.test.build_environment(), self.plan.options)
         chooses_times = self.faults.uses_episodes or self._spares_majority

@@ -22,7 +22,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import date
 from pathlib import Path
 from typing import Annotated, Any, Final, get_args
@@ -81,11 +81,17 @@ class NightFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True)
 class WrittenConfiguration:
-    """A configuration of the file under one set of faults. `fields` are those of its plan, for `resolve`."""
+    """A configuration of the file under one set of faults.
+
+    Attributes:
+        fields: Those of its plan, for `resolve`.
+        given: Those that the user has set, once the command line is parsed.
+    """
 
     fields: dict[str, Any]
     expect: Expect
     finds: tuple[str, ...]
+    given: dict[str, Any] = field(default_factory=dict)
 
     def resolve(self, runs: int) -> NightConfiguration:
         """Complete its plan.
@@ -159,8 +165,7 @@ def list_configurations(
         own_fields = merge_fields(read_plan_file(plan) if isinstance(plan, str) else plan, own_fields)
         if not all(isinstance(part.get("options", {}), dict) for part in (shared, own_fields)):
             raise PlanError('The options of a configuration must be a table, such as { replication = "quorum" }.')
-        options = {**shared.get("options", {}), **own_fields.get("options", {})}
-        fields = {"seed": seed, **shared, **own_fields, "options": options}
+        fields = merge_fields({"seed": seed, "options": {}, **shared}, own_fields)
         variants = [fields]
         if night.faults and "nemesis" not in own_fields:
             variants = [{**fields, "nemesis": faults} for faults in night.faults]

@@ -23,6 +23,10 @@ from splitbrain.harness.environments.docker.engine import find_machine
 from splitbrain.harness.environments.docker.host import MINIMAL_ENVIRONMENT, why_no_host_access
 from splitbrain.harness.environments.docker.trials import fails_on_engine
 from splitbrain.harness.environments.docker.volume import why_no_loop_device
+from splitbrain.harness.interfaces.conditions import (
+    CLOCK_FAULTS,
+    Condition,
+)
 from splitbrain.harness.interfaces.protocols import POWER_OFF, Option
 from splitbrain.harness.interfaces.system import System
 
@@ -34,12 +38,19 @@ OPTIONS: Final = (
         help="docker: where nodes keep their data; loop: on a disk that can be broken",
         choices=("image", "loop"),
     ),
-    Option("clocks", default="wall", help="docker: which clocks are affected by clock faults", choices=("wall", "all")),
+    Option(
+        "clocks",
+        default="wall",
+        help="docker: which clocks are affected by clock faults",
+        choices=("wall", "all"),
+        applies=CLOCK_FAULTS,
+    ),
     CLOCK_METHOD,
     Option(
         "port",
         default="",
         help="docker: name of the port that the fault port cuts; empty: peer if it exists, else client",
+        applies=Condition("--nemesis port", lambda run: "port" in run.plan.nemesis),
     ),
     Option("image", default="", help="docker: an image's name, `official` or `recipe`", metavar="IMAGE"),
     Option(

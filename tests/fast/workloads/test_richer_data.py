@@ -99,7 +99,8 @@ def test_a_value_that_is_cut_short_is_found() -> None:
 def test_a_client_gets_neither_unless_it_lists_them() -> None:
     system = Tampered()
     system.operations = frozenset({"read", "write", "cas"})
-    result = run(system)
+    with pytest.warns(UserWarning, match="does not apply: it needs a system with the operation"):
+        result = run(system)
     assert result.outcome == "valid"
     assert {type(op.value) for op in system.sent if op.f == "write"} == {int}
     assert {op.f for op in system.sent} == system.operations

@@ -107,7 +107,7 @@ def test_a_plan_stores_only_the_settings_that_it_changes():
 
 def test_every_setting_reaches_the_system_and_the_command_that_repeats_the_run():
     limits = "--start-limit 1 --recovery-limit 2 --stop-limit 3 --election-time 4 --elects false"
-    _, test = parse(f"{limits} --normal-exits 75 --crash-log BUG --harmless-log fine".split())
+    _, test = parse(f"--on local --nemesis kill {limits} --normal-exits 75 --crash-log BUG --harmless-log fine".split())
     lifecycle = test.system.lifecycle
     assert (lifecycle.start_s, lifecycle.recover_s, lifecycle.stop_s, lifecycle.elect_s) == (1, 2, 3, 4)
     assert (lifecycle.elects, lifecycle.normal_exits, lifecycle.harmless_log) == (False, {75}, "(?:fine)")

@@ -158,6 +158,7 @@ def test_every_field_of_a_plan_is_varied() -> None:
 
 
 @pytest.mark.parametrize("field", VARIATIONS)
+@pytest.mark.filterwarnings("ignore:.* does not apply")  # listed faults and operations replace other fields
 def test_a_field_changes_the_run_in_the_same_way_whoever_starts_it(
     field: str, night: list[Run], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
