@@ -15,9 +15,7 @@ from typing import Any
 
 from splitbrain.harness import products as sb
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.interfaces.conditions import (
-    when_option,
-)
+from splitbrain.harness.interfaces.conditions import when_option
 from splitbrain.harness.interfaces.product_protocol import Address
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.interfaces.system import SLOW_REQUEST

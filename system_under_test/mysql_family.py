@@ -11,9 +11,7 @@ import pymysql
 from pymysql.cursors import DictCursor
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.interfaces.conditions import (
-    TRANSACTIONS,
-)
+from splitbrain.harness.interfaces.conditions import TRANSACTIONS
 from splitbrain.harness.products.sql import INSERT, LEVELS
 
 OPERATOR_S = 30

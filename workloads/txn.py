@@ -22,11 +22,7 @@ from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.scans import WRITES
-from splitbrain.harness.interfaces.conditions import (
-    Condition,
-    RunTraits,
-    when_option,
-)
+from splitbrain.harness.interfaces.conditions import Condition, RunTraits, when_option
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import SLOW_REQUEST
 from splitbrain.harness.plan import Plan

@@ -15,9 +15,7 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from splitbrain.checkers.core.examples import (
-    select_examples,
-)
+from splitbrain.checkers.core.examples import select_examples
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.errors import HistoryError

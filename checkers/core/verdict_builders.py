@@ -7,9 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from splitbrain.checkers.core.calls import Call, select_anomalies
-from splitbrain.checkers.core.examples import (
-    with_anomalies,
-)
+from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.proven_anomalies import record_proven
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 

@@ -39,9 +39,7 @@ import msgspec
 
 from splitbrain.checkers.certificates.total_queue import verify_at_least_once, verify_exactly_once
 from splitbrain.checkers.core.calls import Call, find_earliest_ends, group_by_key, select_anomalies
-from splitbrain.checkers.core.examples import (
-    with_anomalies,
-)
+from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value

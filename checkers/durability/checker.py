@@ -52,10 +52,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, Literal, NamedTuple
 
 from splitbrain.checkers.certificates.durability import verify_durability
-from splitbrain.checkers.core.examples import (
-    EXAMPLES_MAX,
-    group_by_name,
-)
+from splitbrain.checkers.core.examples import EXAMPLES_MAX, group_by_name
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version

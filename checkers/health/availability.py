@@ -37,9 +37,7 @@ from typing import Any, Final
 import numpy as np
 
 from splitbrain.checkers.core.calls import iterate_calls
-from splitbrain.checkers.core.examples import (
-    with_anomalies,
-)
+from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import record_anomaly
 from splitbrain.checkers.health.statistics import (

@@ -13,9 +13,7 @@ import math
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from splitbrain.checkers.core.examples import (
-    with_anomalies,
-)
+from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.harness.base.words import format_count

@@ -16,9 +16,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.checkers.core.examples import (
-    EXAMPLES_MAX,
-)
+from splitbrain.checkers.core.examples import EXAMPLES_MAX
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.checkers.health.exits import may_stay_down

@@ -25,9 +25,7 @@ import numpy as np
 
 from splitbrain.checkers import models
 from splitbrain.checkers.certificates.registers import verify_registers
-from splitbrain.checkers.core.examples import (
-    EXAMPLES_MAX,
-)
+from splitbrain.checkers.core.examples import EXAMPLES_MAX
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, CheckerInfo
 from splitbrain.checkers.linearizability.double_holders import find_double_holders
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation

@@ -13,9 +13,7 @@ from typing import Any, Final, Protocol
 from msgspec.structs import replace
 
 from splitbrain.checkers.core.calls import select_anomalies
-from splitbrain.checkers.core.examples import (
-    with_anomalies,
-)
+from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.wording import describe_key

@@ -32,12 +32,7 @@ import numpy as np
 
 from splitbrain.checkers.certificates.sessions import verify_sessions
 from splitbrain.checkers.core.calls import select_anomalies
-from splitbrain.checkers.core.examples import (
-    EXAMPLES_MAX,
-    group_by_name,
-    list_unlisted,
-    with_anomalies,
-)
+from splitbrain.checkers.core.examples import EXAMPLES_MAX, group_by_name, list_unlisted, with_anomalies
 from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.proven_anomalies import record_proven
 from splitbrain.checkers.core.wording import format_key, format_plain

@@ -22,9 +22,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.token import verify_token
-from splitbrain.checkers.core.examples import (
-    with_anomalies,
-)
+from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version

@@ -34,10 +34,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.certificates.staleness import verify_staleness
-from splitbrain.checkers.core.examples import (
-    EXAMPLES_MAX,
-    group_by_name,
-)
+from splitbrain.checkers.core.examples import EXAMPLES_MAX, group_by_name
 from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version
 from splitbrain.checkers.staleness.samples import Samples, collect_samples

@@ -29,10 +29,7 @@ import msgspec
 import numpy as np
 
 from splitbrain.checkers.certificates.transactions import EVENTS_PER_S, verify_transactions
-from splitbrain.checkers.core.examples import (
-    group_by_name,
-    with_anomalies,
-)
+from splitbrain.checkers.core.examples import group_by_name, with_anomalies
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, CheckerInfo
 from splitbrain.checkers.transactions.column_reader import LongHistory
 from splitbrain.checkers.transactions.committed import build_committed_graph

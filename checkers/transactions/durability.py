@@ -19,9 +19,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.durable_appends import verify_durable_appends
-from splitbrain.checkers.core.examples import (
-    with_anomalies,
-)
+from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain

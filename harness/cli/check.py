@@ -85,14 +85,14 @@ def build_parser() -> Parser:
     add(
         "--check",
         "--promises",
-        type=arguments.names,
+        type=arguments.nonempty_names,
         default=(),
         help="judge only these guarantees, comma-separated, such as at-least-once or snapshot-isolation (default: those"
         " of the model)",
     )
     add(
         "--checkers",
-        type=arguments.names,
+        type=arguments.nonempty_names,
         help="comma-separated checkers; `splitbrain list checkers` names them",
     )
     add(

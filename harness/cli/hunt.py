@@ -25,10 +25,7 @@ from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.publishing.progress import StatusLine
 from splitbrain.harness.publishing.records import read_story
-from splitbrain.harness.runs.ignored_options import (
-    Configuration,
-    describe_overridden,
-)
+from splitbrain.harness.runs.ignored_options import Configuration, describe_overridden
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, select
 from splitbrain.harness.verdicts.verdict import EXIT_CODES, FAILED
 from splitbrain.reports.terminal.hunt import format_summary, wrap

@@ -39,9 +39,7 @@ from splitbrain.harness.cli.subject import allow_system_file
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import format_flag
-from splitbrain.harness.runs.ignored_options import (
-    Configuration,
-)
+from splitbrain.harness.runs.ignored_options import Configuration
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, resolve, select
 
 _ONLY_FOR_RUN: Final = ("plan", "twice", "json", "base_image", "runs", "matrix")

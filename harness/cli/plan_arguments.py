@@ -22,10 +22,7 @@ from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
 from splitbrain.harness.plan.plan import Fields, is_whole, merge_fields, read_fields
-from splitbrain.harness.runs.ignored_options import (
-    Configuration,
-    describe_ignored,
-)
+from splitbrain.harness.runs.ignored_options import Configuration, describe_ignored
 from splitbrain.harness.runs.resolve import Test, resolve, select
 
 
@@ -116,8 +113,8 @@ def _parse_early_options(command: str, words: Sequence[str]) -> argparse.Namespa
     parser.add_argument("--workload", "-w")
     for flag in ("--on", "--client", "--server", "--level"):
         parser.add_argument(flag)
-    parser.add_argument("--check", type=arguments.names)
-    parser.add_argument("--promises", type=arguments.names)
+    parser.add_argument("--check", type=arguments.nonempty_names)
+    parser.add_argument("--promises", type=arguments.nonempty_names)
     early: argparse.Namespace
     early, _ = parser.parse_known_args(words)
     return early

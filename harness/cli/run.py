@@ -26,9 +26,7 @@ from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.finished import RunInterrupted
-from splitbrain.harness.runs.ignored_options import (
-    Configuration,
-)
+from splitbrain.harness.runs.ignored_options import Configuration
 from splitbrain.harness.runs.resolve import Test, enter_namespace, require_available, resolve, select
 
 if TYPE_CHECKING:

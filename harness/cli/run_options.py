@@ -150,11 +150,11 @@ def _add_faults(parser: Parser, defaults: Plan, *, has_episodes: bool) -> None:
 def _add_guarantees(parser: Parser, defaults: Plan) -> None:
     group = parser.add_argument_group("what the system must guarantee")
     group.add_argument(
-        "--check", type=arguments.names, metavar="NAMES", help="guarantees to check (default: the workload's)"
+        "--check", type=arguments.nonempty_names, metavar="NAMES", help="guarantees to check (default: the workload's)"
     )
     group.add_argument(
         "--promises",
-        type=arguments.names,
+        type=arguments.nonempty_names,
         metavar="NAMES",
         help="what your system promises, such as linearizability,durability or read-your-writes,monotonic-reads or"
         " snapshot-isolation or eventual or at-least-once; nothing else is judged",
@@ -166,7 +166,7 @@ def _add_guarantees(parser: Parser, defaults: Plan) -> None:
     )
     group.add_argument(
         "--checkers",
-        type=arguments.names,
+        type=arguments.nonempty_names,
         metavar="NAMES",
         help="comma-separated checkers to use instead of the workload's; `splitbrain list checkers` names them",
     )

@@ -29,9 +29,7 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan.plan import Fields, is_whole, merge_fields, read_fields
 from splitbrain.harness.products.choices import COMMANDS, with_commands
-from splitbrain.harness.runs.ignored_options import (
-    Configuration,
-)
+from splitbrain.harness.runs.ignored_options import Configuration
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.harness.shrink.shrinker import ShrinkResult
 

@@ -74,7 +74,7 @@ class _Store(argparse.Action):
         if earlier == later:
             return later
         flag = self.option_strings[0]
-        if self.type is names:
+        if self.type in (names, nonempty_names):
             if not earlier or not later:
                 raise argparse.ArgumentError(self, _NONE_WITH_NAMES)
             return tuple(dict.fromkeys([*earlier, *later]))
@@ -298,6 +298,14 @@ def names(text: str) -> tuple[str, ...]:
     if set(listed) != {"none"}:
         raise argparse.ArgumentTypeError(_NONE_WITH_NAMES)
     return ()
+
+
+def nonempty_names(text: str) -> tuple[str, ...]:
+    """Parse a comma-separated list where an empty one would silently mean the default."""
+    listed = names(text)
+    if not listed:
+        raise argparse.ArgumentTypeError(f"needs at least one name, not {text!r}; leave it out for the default")
+    return listed
 
 
 def settings(text: str) -> dict[str, Setting]:

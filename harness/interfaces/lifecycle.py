@@ -20,10 +20,7 @@ from typing import Any, Final
 
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.history.servers import Limit, LimitName
-from splitbrain.harness.interfaces.conditions import (
-    FAULTS,
-    Condition,
-)
+from splitbrain.harness.interfaces.conditions import FAULTS, Condition
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan.flags import format_flag
 

@@ -25,11 +25,7 @@ from typing import Any, ClassVar, Final, NamedTuple, Protocol, TypeVar, runtime_
 import msgspec
 
 from splitbrain.checkers.core.compose import check_here, ends_by_itself
-from splitbrain.checkers.core.examples import (
-    group_by_name,
-    list_unlisted,
-    with_anomalies,
-)
+from splitbrain.checkers.core.examples import group_by_name, list_unlisted, with_anomalies
 from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.separate_process import ProcessError, call_isolated
 from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_unknown_verdict, with_facts

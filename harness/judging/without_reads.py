@@ -14,10 +14,7 @@ from typing import Final
 import msgspec
 
 from splitbrain.checkers.core.compose import run_checker
-from splitbrain.checkers.core.examples import (
-    group_by_name,
-    list_unlisted,
-)
+from splitbrain.checkers.core.examples import group_by_name, list_unlisted
 from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
 from splitbrain.checkers.core.recheck import recheck
 from splitbrain.harness.history import History

@@ -21,9 +21,7 @@ from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.answers import MALFORMED, AnswerCheck
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.conditions import (
-    Condition,
-)
+from splitbrain.harness.interfaces.conditions import Condition
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Cluster, Option
 from splitbrain.harness.interfaces.system import VALUE_BYTES_MAX, GivenClients, System

@@ -18,9 +18,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from splitbrain.harness.base.errors import PlanError, suggest_name
-from splitbrain.harness.interfaces.conditions import (
-    when_set,
-)
+from splitbrain.harness.interfaces.conditions import when_set
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan.flags import format_flag
 

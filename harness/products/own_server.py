@@ -23,9 +23,7 @@ from typing import Any, Final, NamedTuple, Self
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError
 from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.interfaces.conditions import (
-    when_set,
-)
+from splitbrain.harness.interfaces.conditions import when_set
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.lifecycle import NORMAL_EXITS
 from splitbrain.harness.interfaces.product_protocol import Address, Members, Node, Start, is_listening

@@ -21,9 +21,7 @@ from typing import Any, Final
 
 from splitbrain.harness.history.functions import OPENING_BALANCE
 from splitbrain.harness.history.scans import COMPARISONS, SCANS, WRITES
-from splitbrain.harness.interfaces.conditions import (
-    TRANSACTIONS,
-)
+from splitbrain.harness.interfaces.conditions import TRANSACTIONS
 from splitbrain.harness.interfaces.product_protocol import Members, Node
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import LARGE_VALUE

@@ -43,14 +43,15 @@ def _uses_rate(run: RunTraits) -> bool:
 
 UNLISTED: Final = Condition("a plan without a list of `faults`", lambda run: run.plan.faults is None)
 SAMPLED: Final = (UNLISTED, FAULTS, Condition("a plan without `episodes`", lambda run: not run.plan.episodes))
+TARGETED: Final = Condition("a --target other than none", lambda run: run.plan.target != "none")
 PCT: Final = Condition("--world scheduler=pct", lambda run: run.plan.world.get("scheduler") == "pct")
 FIELD_CONDITIONS: Final[dict[str, Sequence[Condition]]] = {
     "nemesis": [UNLISTED],
     "episodes": [UNLISTED, Condition("the fault types of each episode in `nemesis`", _has_kinds_of_episodes)],
     "target": [*SAMPLED, Condition("a fault without a fixed target", _has_aimed_faults)],
-    "partition": [*SAMPLED, Condition("a partition in --nemesis", _has_partitions)],
-    "interval_s": SAMPLED,
-    "duration_s": SAMPLED,
+    "partition": [*SAMPLED, TARGETED, Condition("a partition in --nemesis", _has_partitions)],
+    "interval_s": [*SAMPLED, TARGETED],
+    "duration_s": [*SAMPLED, TARGETED],
     "combine": [Condition("two fault types in --nemesis", _may_overlap)],
     "rate": [Condition("a plan without a list of `operations`", _uses_rate)],
     "thresholds.recovery_s_max": [FAULTS],

@@ -33,6 +33,7 @@ from splitbrain.harness.verdicts.guarantees import (
     find_tested,
     is_isolation_level,
     level_of,
+    list_implied,
 )
 
 if TYPE_CHECKING:
@@ -48,10 +49,15 @@ WORKLOADS: Final[Mapping[str, str | None]] = {
     "long-fork": "long-fork",
     "append-only": "append",
     "counter": "counter",
+    "counter-bounds": "counter",
     "fenced-lock": "lock",
     "set-full": "set",
+    "set-final": "set",
+    "log-consistency": "kafka",
+    "offset-consistency": "kafka",
+    "watch-consistency": "watch",
     "unique-ids": "ids",
-    **dict.fromkeys(OF_SESSIONS, "session"),  # only this workload moves sessions between replicas
+    **dict.fromkeys([*OF_SESSIONS, "sessions", "token"], "session"),  # only there do sessions move between replicas
     "linearizability": None,
     EVENTUAL: "set",
 }
@@ -195,6 +201,9 @@ def check_names(plan: Plan) -> None:
         raise PlanError(f"--level: {describe_unknown(plan.level)}.")
     _check_guarantee_names("--check", plan.check)
     _check_guarantee_names("--promises", plan.promises)
+    for checker in suites.create_checkers([name for name in plan.check if not is_isolation_level(name)]):
+        if not checker.info.judged:
+            raise PlanError(f"--check: {checker.info.name} is not a guarantee, and runs by itself where it applies.")
     if plan.check and plan.checkers:
         raise PlanError("--check replaces --checkers: name everything in --check.")
     checked_level = _find_level(plan.check)
@@ -253,7 +262,9 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
     from splitbrain.checkers.core.advisory import Extra
 
     names = plan.guarantees
-    implied = RunPromises(system=plan.system, table=_build_table(plan, names), settings={}).guarantees
+    allowed = set(_build_table(plan, names).guarantees)
+    if not plan.check:  # --promises also checks the weaker guarantees
+        allowed = {weaker for name in allowed for weaker in list_implied(name)}
 
     # The workload's own checkers, if they check nothing beyond these guarantees.
     chosen = []
@@ -261,7 +272,7 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
     for checker in workload.checkers(plan):
         if isinstance(checker, Extra) and checker.info.name in plan.check:
             checker = checker.checker  # the user asked for it, so it is not just advisory
-        if all(find_covering([name], implied) for name in checker.info.judged):
+        if all(find_covering([name], allowed) for name in checker.info.judged):
             chosen.append(checker)
             covered.update({checker.info.name, *checker.info.judged})
 
@@ -297,9 +308,7 @@ def _can_check(name: str, model: str) -> bool:
     if name == "linearizability":
         return model in REGISTER_MODELS  # for other objects, the workload has a faster checker of its own
     [checker] = suites.create_checkers([name])
-    if not checker.info.models:
-        return bool(checker.info.judged)  # every run has the checkers that only measure
-    return model in checker.info.models
+    return suites.can_judge(checker, model)
 
 
 def find_untested_promises(test: ResolvedTest) -> dict[str, str]:

@@ -14,10 +14,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS, format_flag
 from splitbrain.harness.plan.plan import FAULT_FIELDS
 from splitbrain.harness.products.client_urls import is_url
-from splitbrain.harness.runs.ignored_options import (
-    find_changed_fields,
-    find_ignored,
-)
+from splitbrain.harness.runs.ignored_options import find_changed_fields, find_ignored
 from splitbrain.harness.runs.resolve import fill_in_options, select
 
 FROM_FILE: Final = "splitbrain run plan.json"

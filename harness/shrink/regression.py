@@ -8,10 +8,7 @@ from typing import Any, Final
 
 from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.ignored_options import (
-    find_changed_fields,
-    find_ignored,
-)
+from splitbrain.harness.runs.ignored_options import find_changed_fields, find_ignored
 from splitbrain.harness.runs.resolve import select
 from splitbrain.harness.verdicts.verdict import Anomaly
 

@@ -48,11 +48,7 @@ from splitbrain.harness.publishing.keep import begin_run, keep
 from splitbrain.harness.runs.driver import Controls
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.ignored_options import (
-    Configuration,
-    describe_ignored,
-    describe_overridden,
-)
+from splitbrain.harness.runs.ignored_options import Configuration, describe_ignored, describe_overridden
 from splitbrain.harness.runs.resolve import Test, require_available, resolve, select
 from splitbrain.workloads.protocol import Workload
 

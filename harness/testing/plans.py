@@ -19,11 +19,7 @@ from splitbrain.harness.plan.plan import Fields, is_whole
 from splitbrain.harness.publishing.keep import begin_run, keep
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.ignored_options import (
-    Configuration,
-    describe_ignored,
-    find_changed_fields,
-)
+from splitbrain.harness.runs.ignored_options import Configuration, describe_ignored, find_changed_fields
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly
 from splitbrain.harness.runs.resolve import Test, require_available, select
 from splitbrain.harness.runs.resolve import resolve as resolve_quietly

@@ -46,14 +46,7 @@ from splitbrain.reports.story.recoveries import find_slow_recoveries
 from splitbrain.reports.story.relations import Relations, find_deletion
 from splitbrain.reports.story.services import with_services
 from splitbrain.reports.story.shards import select_shards
-from splitbrain.reports.story.structure import (
-    AnomalyGroup,
-    Moment,
-    NodeRow,
-    Story,
-    StoryOperation,
-    Why,
-)
+from splitbrain.reports.story.structure import AnomalyGroup, Moment, NodeRow, Story, StoryOperation, Why
 from splitbrain.reports.story.symptoms import regroup
 from splitbrain.reports.strength import list_untested
 from splitbrain.reports.text import SENTENCE_LIMIT, TITLE_LIMIT, sanitize

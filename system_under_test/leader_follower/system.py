@@ -12,9 +12,7 @@ from typing import Any
 from splitbrain import harness
 from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.history.circumstances import CATCHING_UP_MS, ClusterStatus
-from splitbrain.harness.interfaces.conditions import (
-    when_option,
-)
+from splitbrain.harness.interfaces.conditions import when_option
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Machine, Option
 from splitbrain.harness.products import LARGE_VALUE, Lifecycle, Members, Node, Recipe, Start, Status, System
 

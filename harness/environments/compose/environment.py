@@ -24,12 +24,7 @@ import yaml
 from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, UsageError
-from splitbrain.harness.environments.compose.containers import (
-    ComposeCluster,
-    HelperNet,
-    UserContainer,
-    UserProcesses,
-)
+from splitbrain.harness.environments.compose.containers import ComposeCluster, HelperNet, UserContainer, UserProcesses
 from splitbrain.harness.environments.compose.guard import end_guard, start_guard
 from splitbrain.harness.environments.compose.services import (
     LABEL,

@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.runs.promises import find_judged, promises_of
 from splitbrain.harness.runs.repeat_command import repeat_command
@@ -27,6 +27,7 @@ def parse(options):
         (f"{CUSTOM} {THREE}", "session", GUARANTEES, ""),
         (f"{THREE} -w register", "register", GUARANTEES, ""),
         ("--check linearizability", "register", ["linearizability"], ""),
+        ("--check sequential", "session", ["sequential"], ""),
         ("--check unique-ids", "ids", ["unique-ids"], ""),
         ("--check snapshot-isolation", "txn", ["transactions"], "snapshot-isolation"),
     ],
@@ -56,6 +57,8 @@ def test_checked_means_guaranteed_unless_a_table_or_the_plan_decides(options, is
 @pytest.mark.parametrize(
     ("options", "message"),
     [
+        ("--check none", "needs at least one name"),
+        ("--check durability,statistics", "statistics is not a guarantee"),
         ("--check monotonic-read", "Did you mean 'monotonic-reads'"),
         ("--check serializable,read-committed", "several isolation levels"),
         ("--check serializable --level read-committed", "leave out --level"),
@@ -64,7 +67,7 @@ def test_checked_means_guaranteed_unless_a_table_or_the_plan_decides(options, is
     ],
 )
 def test_what_cannot_be_checked_is_rejected(options, message):
-    with pytest.raises(PlanError, match=message):
+    with pytest.raises(UsageError, match=message):
         parse(options)
 
 

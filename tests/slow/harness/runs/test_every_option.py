@@ -34,7 +34,15 @@ VALUES = {
 """Other values, where those of `choose_other` are invalid or too close to the default."""
 NOT_IN_HISTORY = {
     "selects other servers": {"on", "system"},
-    "is for the checkers": {"check_budget_s", "checkers", "level", "promises", "stop_on_violation", "converges"},
+    "is for the checkers": {
+        "check_budget_s",
+        "check",
+        "checkers",
+        "level",
+        "promises",
+        "stop_on_violation",
+        "converges",
+    },
     "matters if a server fails": {"start_limit", "recovery_limit", "normal_exits", "crash_log", "harmless_log"},
     "matters in rare elections": {"lease", "fencing", "election_time", "elects"},
     "changes only the stored bytes": {"value-bytes", "segment_bytes"},
