@@ -87,7 +87,10 @@ def test_a_plugin_keeps_its_wording_and_ranking_after_it_is_uninstalled(installe
     installed.undo()
     result = msgspec.json.decode(printed, type=Result)
     story = build_story(result, StorySources())
-    assert [group.text for group in story.groups] == ["1 read saw a 7", "1 read shows a value that was never written"]
+    assert [group.text for group in story.groups] == [
+        "1 read saw a 7",
+        "at least 1 read shows a value that was never written",
+    ]
     assert "Sevens were read" in render_html(Content(result=result, story=story, trouble=""))
 
 

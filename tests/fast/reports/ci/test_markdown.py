@@ -32,7 +32,7 @@ def test_the_story_comes_first_if_there_is_one() -> None:
     text = render_markdown(result, build_story(result, StorySources(history)))
     assert text.startswith("## ✗ VIOLATION · Answers contradict each other")
     assert re.search(r"### What happened\n\n```text\n.*p2 reads k17.*├.*```", text, re.DOTALL)
-    assert "- 1 contradiction between answers" in text
+    assert "- at least 1 contradiction between answers" in text
     assert "```text" not in render_markdown(result)
 
 
