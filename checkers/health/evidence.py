@@ -86,6 +86,7 @@ ADVICE_MILDER_FAULTS: Final = "Try a shorter --duration, a longer --interval, or
 ADVICE_LONGER_FAULTS: Final = "Raise --duration, and check that the servers use what the fault breaks."
 ADVICE_RERUN: Final = "Run it again and let it finish."
 ADVICE_LOOK_OR_WAIT: Final = "Look at the servers' logs, or raise --quiet-period."
+NO_FAILOVER: Final = "no change of leader was tested"
 HOPS: Final = {"read-your-writes": "write", "monotonic-reads": "read"}
 """A read tests such a guarantee across replicas if it follows this operation of its session on another node."""
 UNKNOWN_NODE: Final = 0
@@ -615,7 +616,7 @@ def _need_several_nodes(run: RecordedRun) -> Iterator[Gap]:
     elif run.shard_count:
         yield Gap(detail, is_tolerated=True, caveat="the keys of only one shard were tested")
     elif run.only_leader_answers:
-        yield Gap(detail, is_tolerated=True, caveat="no change of leader was tested")
+        yield Gap(detail, is_tolerated=True, caveat=NO_FAILOVER)
     else:
         declaration = "--only-leader-answers true" if plan.system == "own" else "`only_leader_answers = True`"
         advice = f"Let the client ask the node that it is told to. If only the leader answers, say so: {declaration}."
@@ -650,7 +651,9 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
     if run.changes_of_leader is None and run.faults and run.plan.system == "own":
         yield Gap("No change of leader was seen: the leader is unknown (--leader-command).", is_tolerated=True)
     else:
-        yield Gap("No change of leader was seen.", is_tolerated=True)
+        could_fail_over = any(fault.facts.effect == "cuts" or fault.facts.interrupts for fault in run.faults)
+        caveat = NO_FAILOVER if could_fail_over and run.changes_of_leader == 0 else ""
+        yield Gap("No change of leader was seen.", is_tolerated=True, caveat=caveat)
 
 
 def _describe_leaders(run: RecordedRun) -> str:

@@ -283,7 +283,7 @@ def write_run_headline(
     """State the outcome of a run, and then what the run did not test."""
     sentences = [_describe_outcome(decision, faults)]
     if decision.outcome == "valid":
-        caveats = [gap.caveat for claim in claims for gap in claim.gaps if gap.caveat]
+        caveats = dict.fromkeys(gap.caveat for claim in claims for gap in claim.gaps if gap.caveat)
         sentences += [f"{caveat.capitalize()}." for caveat in caveats]
     if unchecked:
         verb = "was" if len(unchecked) == 1 else "were"

@@ -409,7 +409,7 @@ def _make_headline_without_finding(result: Result) -> str:
         return headline
     if result.plan and not result.faults:
         return f"{headline}, but no fault was injected"
-    caveats = [sanitize(gap.caveat, limit=100) for gap in result.gaps if gap.caveat]
+    caveats = dict.fromkeys(sanitize(gap.caveat, limit=100) for gap in result.gaps if gap.caveat)
     if result.faults and caveats:
         return f"{headline}, but {' and '.join(caveats)}"
     return headline

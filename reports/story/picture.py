@@ -251,7 +251,7 @@ def draw_story(story: Story, width: int, signs: Signs = UNICODE) -> list[Text]:
 def draw_run(story: Story, end_ns: int, width: int, signs: Signs = UNICODE) -> list[Text]:
     """Draw the nodes' roles from 0 to `end_ns`, to scale, in lines of `width` cells; [] if no roles are known."""
     hit_nodes = [row for row in story.nodes if row.troubles]  # including nodes whose roles are unknown
-    nodes = [row for row in story.nodes if row.roles and (row.troubles or _has_led(row))]
+    nodes = [row for row in story.nodes if row.roles and (_was_down(row) or _has_led(row))]
     if not nodes or end_ns <= 0:
         return []
     name_width = _fit_name_width(nodes, _list_fault_names(hit_nodes))
@@ -273,6 +273,10 @@ def draw_window(nodes: Sequence[NodeRow], axis: Axis, name_width: int) -> list[T
     nodes = [msgspec.structs.replace(row, service="") for row in nodes]  # the names have a fixed width there
     rows = [_draw_node(row, axis, UNICODE) for row in nodes] + _draw_faults(nodes, axis, UNICODE)
     return [row.render(name_width, UNICODE) for row in rows]
+
+
+def _was_down(row: NodeRow) -> bool:
+    return any(fault.condition in IN_ROW for fault in row.troubles)
 
 
 def _has_led(row: NodeRow) -> bool:
@@ -332,14 +336,17 @@ def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _TextRow:
         right = line.width if role.stop_ns >= last_ns else axis.column(role.stop_ns)
         line.fill(left, right, getattr(signs, role.state), role.state)
         line.write_label(left, right, _ROLE_LABELS[role.state], role.state)
+    for role in row.roles:  # a term that is shorter than a column still shows
+        if role.state == "leader" and first_ns <= role.start_ns <= last_ns:
+            line.write(axis.column(role.start_ns), signs.leader, role.state)
     for fault in row.troubles:
         columns = _find_fault_columns(fault, axis)
         if columns is None:
             continue
         left, right = columns
         if fault.condition in IN_ROW:
-            line.fill(left, right, " ", "off")
-            line.write_label(left, right, [fault.condition], "off")
+            line.fill(left, max(right, left + 1), signs.choose_fault(fault.family), "off")
+            line.write_label(left, right, [f" {fault.condition} "], "off")
         elif not row.roles:  # its row would be empty
             line.fill(left, right, signs.choose_fault(fault.family), "fault")
             line.write_label(left, right, [f" {fault.condition} "], "fault")

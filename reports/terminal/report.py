@@ -68,7 +68,7 @@ from splitbrain.reports.text import (
 WIDEST: Final = 100
 """Wider lines are hard to read."""
 LINES_MAX: Final = 30
-"""Beyond this, optional parts such as the picture are left out."""
+"""Beyond this, optional parts such as blank lines are left out."""
 DURATIONS_MAX: Final = 8
 NARROWEST: Final = 40
 TITLE_MIN: Final = 24
@@ -328,8 +328,6 @@ class _ReportWriter:
                 tail = extra + tail
                 spare -= len(extra)
         picture = self._draw_picture()
-        if len(picture) > spare:
-            picture = []  # a part of it would hide a leader or a fault
         spare -= len(picture)
         blocks = [block for block in (moments, picture, tail) if block]
         if spare >= len(summary) + len(blocks):  # with a blank line before each block
