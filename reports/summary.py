@@ -98,7 +98,7 @@ def summarize_faults(result: Result) -> str:
     return text
 
 
-def count_faults_by_type(faults: Sequence[FaultEvidence]) -> str:
+def format_fault_counts(faults: Sequence[FaultEvidence]) -> str:
     """Name every injected type of fault, as in "3 partitions (1 unproven), 2 clock skews (up to 207 ms)"."""
     by_kind: dict[str, list[FaultEvidence]] = {}
     for fault in faults:

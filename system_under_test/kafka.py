@@ -15,7 +15,6 @@ from typing import Any
 
 from splitbrain.harness import products as sb
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.interfaces.conditions import when_option
 from splitbrain.harness.interfaces.product_protocol import Address
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.interfaces.system import SLOW_REQUEST
@@ -102,7 +101,7 @@ OPTIONS = (
         name="idempotence",
         default=True,
         help="whether brokers recognize a producer's retries; off with --acks 1",
-        applies=when_option("acks", "all"),
+        applies=sb.when_option("acks", "all"),
     ),
     sb.Option(
         name="isolation",

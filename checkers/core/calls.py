@@ -23,7 +23,6 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operations
 from splitbrain.harness.verdicts.verdict import Anomaly
 
-"""A verdict lists at most this many anomalies."""
 _CHUNK_ROWS = 65_536
 
 

@@ -11,7 +11,6 @@ from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 EXAMPLES_MAX: Final = 100
-_WITNESSES: Final = {kind.name: kind.witness for kind in COMMON_KINDS}
 
 
 def select_examples(anomalies: Sequence[Anomaly]) -> tuple[Anomaly, ...]:
@@ -33,9 +32,10 @@ def with_anomalies(
     """
     if examples is None:
         examples = select_examples(anomalies)
+    witnesses = {kind.name: kind.witness for kind in (*COMMON_KINDS, *verdict.kinds)}
     listed = set(map(id, examples))
     others = [anomaly for anomaly in anomalies if id(anomaly) not in listed]
-    locations = [(anomaly.name, anomaly.locate(_WITNESSES.get(anomaly.name, "other"))) for anomaly in others]
+    locations = [(anomaly.name, anomaly.locate(witnesses.get(anomaly.name, "other"))) for anomaly in others]
     unlisted = group_by_name([*list_unlisted(verdict), *locations])
     return replace(verdict, anomalies=tuple(examples), unlisted=unlisted)
 

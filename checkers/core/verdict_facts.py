@@ -34,7 +34,7 @@ def accept_verdict(returned: object, info: CheckerInfo) -> Verdict:
     elif returned.answer == "valid" and returned.anomalies:
         mistake = 'answered "valid", but lists anomalies'
     else:
-        return with_facts(with_anomalies(returned, returned.anomalies), info)
+        return with_anomalies(with_facts(returned, info), returned.anomalies)
     return _build_bug_verdict(info, f"the checker {mistake}. That is a bug in the checker {info.name}.")
 
 

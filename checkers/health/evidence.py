@@ -679,15 +679,21 @@ def _need_hops(run: RecordedRun) -> Iterator[Gap]:
     if not checked or TRANSACTIONS in run.checked or not np.any(run.served):  # "causal" is also an isolation level
         return
     if len(run.plan.called_nodes()) == 1:
-        return  # a single address may have replicas behind it, so the run can still show something
+        detail = "Clients use a single address, so no session was seen to move between replicas."
+        yield Gap(detail, is_tolerated=True, guarantees=tuple(checked))
+        return
     # Any hop tests the other session guarantees.
     untested = tuple(name for name in checked if not (run.hops[name] if name in HOPS else run.hops.total()))
     if not untested:
         return
     detail = "No session moved to another replica before a read."
-    checks_more = bool(run.checked - {*untested, "durability"})
+    caveat = "no reads from replicas were tested"
+    if run.hops.total():  # only one of HOPS is untested
+        detail = f"No session moved to another replica between a {HOPS[untested[0]]} and a read."
+        caveat = f"{untested[0]} was not tested"
+    checks_more = bool(run.checked - {*checked, "durability"})
     if checks_more or _reads_in_one_place(run):
-        yield Gap(detail, is_tolerated=True, caveat="no reads from replicas were tested", guarantees=untested)
+        yield Gap(detail, is_tolerated=True, caveat=caveat, guarantees=untested)
     else:
         yield Gap(detail, "Let every node serve reads, and use -w session.", guarantees=untested)
 
@@ -711,11 +717,7 @@ def _reads_in_one_place(run: RecordedRun) -> bool:
 
 
 def _describe_hops(guarantee: str, run: RecordedRun) -> str:
-    if guarantee not in run.checked:
-        return ""
-    if len(run.plan.called_nodes()) == 1:
-        return "Held on one node. Moving between replicas was not tested."
-    if not run.hops[guarantee]:
+    if guarantee not in run.checked or len(run.plan.called_nodes()) == 1 or not run.hops[guarantee]:
         return ""
     reads = f"{format_count(run.hops[guarantee], 'read')} followed the session's {HOPS[guarantee]}"
     if not run.answering or (run.servers is not None and run.servers.are_nodes_assumed):

@@ -359,8 +359,10 @@ class _SessionJudge:
                     return {self.rules: findings}
                 if wrong:
                     broken[rules] = wrong
+            if broken and size == 0:  # a cycle of writes
+                return broken | self._find_stale_reads()
             if broken:
-                return broken if size else broken | self._find_stale_reads()
+                return broken
         return {self.rules: findings}
 
     def _find_stale_reads(self) -> dict[Rules, Findings]:

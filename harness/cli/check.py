@@ -129,7 +129,7 @@ def build_parser() -> Parser:
     parser.add_argument("--html", type=Path, metavar="PAGE", help="also write a page with findings and timeline")
     parser.add_argument("--details", action="store_true", help="also print what every checker says")
     arguments.add_json(parser)
-    parser.restrict("--details", reason="--json always has the details", when=lambda args: args.json)
+    parser.warn_if_ignored("--details", reason="--json always has the details", when=lambda args: args.json)
     return parser
 
 

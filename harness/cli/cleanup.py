@@ -43,10 +43,10 @@ def build_parser() -> Parser:
         with suppress(ImportError):  # a plug-in that lacks a library must not prevent cleaning elsewhere
             options.update({option.name: option for option in kind.options})  # several may share one
     arguments.add_options(parser, f"machines, for --on {' or '.join(remote)}", tuple(options.values()))
-    parser.restrict(
+    parser.warn_if_ignored(
         "--images", reason="it needs --on docker", when=lambda args: "base_image" not in kinds[args.on].takes
     )
-    parser.restrict(
+    parser.warn_if_ignored(
         "--everything", reason="remote machines are always cleaned completely", when=lambda args: args.on in remote
     )
     return parser

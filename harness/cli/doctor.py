@@ -37,7 +37,7 @@ def build_parser() -> Parser:
     parser.add_argument("environment", nargs="?", choices=names, metavar="ENVIRONMENT", help="details of: %(choices)s")
     parser.add_argument("--json", action="store_true", help="print every check, as one JSON array")
     arguments.add_options(parser, "machines, for ssh", OPTIONS)
-    parser.restrict(
+    parser.warn_if_ignored(
         *(format_flag(option.name) for option in OPTIONS),
         reason="it needs `doctor ssh`",
         when=lambda args: args.environment is not None and not find_environment(args.environment).is_remote,

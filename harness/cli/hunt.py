@@ -25,7 +25,7 @@ from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.publishing.progress import StatusLine
 from splitbrain.harness.publishing.records import read_story
-from splitbrain.harness.runs.ignored_options import Configuration, describe_overridden
+from splitbrain.harness.runs.ignored_options import GivenSettings, describe_overridden
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, select
 from splitbrain.harness.verdicts.verdict import EXIT_CODES, FAILED
 from splitbrain.reports.terminal.hunt import format_summary, wrap
@@ -100,7 +100,7 @@ def main(argv: Sequence[str]) -> int:
         base_image=run_args.base_image,
         on_round=lambda ended: _print_round(ended, as_json=args.json, keeps_going=args.keep_going),
     )
-    given = Configuration(run_args.given, hunt.swarm.list_tests(), varies_options=not args.single_faults)
+    given = GivenSettings(run_args.given, hunt.swarm.list_tests(), varies_options=not args.single_faults)
     plan_arguments.warn_of_ignored(given)
     if args.executor is None:
         require_available(hunt.swarm.test)

@@ -41,7 +41,7 @@ def build_parser() -> Parser:
     add_campaign_options(parser)
     arguments.add_store(parser)
     arguments.add_json(parser)
-    parser.restrict(
+    parser.warn_if_ignored(
         "--controls",
         "--jobs",
         "--executor",

@@ -39,7 +39,7 @@ from splitbrain.harness.cli.subject import allow_system_file
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import format_flag
-from splitbrain.harness.runs.ignored_options import Configuration
+from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, resolve, select
 
 _ONLY_FOR_RUN: Final = ("plan", "twice", "json", "base_image", "runs", "matrix")
@@ -89,12 +89,12 @@ def main(argv: Sequence[str]) -> int:
     # Mistakes are refused now, not hours into the night.
     shard = args.shard or WHOLE
     resolved = [written.resolve(night.runs) for written in configurations]
-    given = [Configuration(written.given, [resolve(written.fields)]) for written in configurations]
+    given = [GivenSettings(written.given, [resolve(written.fields)]) for written in configurations]
     hunts = []
     for written, options in zip(hunt_configurations, night.hunts, strict=True):
         hunt = Hunt(written.fields, options, shard=shard)
         hunts.append(hunt)
-        given.append(Configuration(written.given, hunt.swarm.list_tests(), varies_options=True))
+        given.append(GivenSettings(written.given, hunt.swarm.list_tests(), varies_options=True))
     plan_arguments.warn_of_ignored(*given)
     if args.dry:
         _print_night(resolved, hunts, night.hunts)

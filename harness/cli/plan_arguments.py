@@ -21,8 +21,8 @@ from splitbrain.harness.cli.subject import Subject, allow_system_file, find_subj
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
-from splitbrain.harness.plan.plan import Fields, is_whole, merge_fields, read_fields
-from splitbrain.harness.runs.ignored_options import Configuration, describe_ignored
+from splitbrain.harness.plan.plan import Fields, is_generated, merge_fields, read_fields
+from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored
 from splitbrain.harness.runs.resolve import Test, resolve, select
 
 
@@ -44,7 +44,7 @@ def parse_fields(
 
     Returns:
         The options with the plan file as `plan`, and the fields of the plan that are set, for `resolve`. The seed is
-        always set. The option `given` has what the user has set, which excludes the fields of a stored plan.
+        always set. `args.given` holds what the user has set, which excludes the fields of a stored plan.
 
     Raises:
         UsageError, PlanError: An argument or the plan file is wrong.
@@ -76,7 +76,7 @@ def parse_fields(
     args.plan = subject.plan
 
     typed = _collect_typed_fields(args)
-    args.given = merge_fields({} if is_whole(fields) else fields, typed) | _find_typed(args, ["base_image"])
+    args.given = merge_fields({} if is_generated(fields) else fields, typed) | _find_typed(args, ["base_image"])
     fields = merge_fields(fields, typed)
     _require_utf8(fields)
     if "seed" not in fields:
@@ -89,7 +89,7 @@ def read_plan_file(path: Path) -> dict[str, Any]:
     return _read_subject(Subject(plan=path), {})
 
 
-def warn_of_ignored(*configurations: Configuration) -> None:
+def warn_of_ignored(*configurations: GivenSettings) -> None:
     """Print a warning for each option that applies to none of a command's runs."""
     for sentence in describe_ignored(configurations):
         warn(sentence)

@@ -25,7 +25,7 @@ def build_parser() -> Parser:
     parser.add_argument("--trace", nargs=2, metavar=("FORM", "FILE"), help="also write a trace: text or chrome")
     arguments.add_store(parser)
     arguments.add_json(parser)
-    parser.restrict(
+    parser.warn_if_ignored(
         "--store", reason="RUN is a path, and is not looked up in a store", when=lambda args: args.run is not None
     )
     return parser

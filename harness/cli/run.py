@@ -26,7 +26,7 @@ from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.finished import RunInterrupted
-from splitbrain.harness.runs.ignored_options import Configuration
+from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.resolve import Test, enter_namespace, require_available, resolve, select
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ def main(argv: Sequence[str]) -> int:
         enter_namespace(select(fields).plan.on)
     test = resolve(fields, base_image=args.base_image)
     _check_combination(args, test)
-    plan_arguments.warn_of_ignored(Configuration(args.given, [test]))
+    plan_arguments.warn_of_ignored(GivenSettings(args.given, [test]))
     plan_arguments.hint_at_time_limit(args, test.plan)
     if args.dry:
         # The plan comes first: it is worth seeing even on a machine that cannot run it.

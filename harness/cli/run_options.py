@@ -157,7 +157,7 @@ def _add_guarantees(parser: Parser, defaults: Plan) -> None:
         type=arguments.nonempty_names,
         metavar="NAMES",
         help="what your system promises, such as linearizability,durability or read-your-writes,monotonic-reads or"
-        " snapshot-isolation or eventual or at-least-once; nothing else is judged",
+        " snapshot-isolation or eventual or at-least-once; without --check, exactly these are checked",
     )
     group.add_argument(
         "--level",

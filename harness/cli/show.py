@@ -62,11 +62,13 @@ def build_parser() -> Parser:
     )
     arguments.add_store(parser)
     arguments.add_known(parser)
-    parser.restrict(
+    parser.warn_if_ignored(
         "--store", reason="RUN is a path, and is not looked up in a store", when=lambda args: args.run is not None
     )
-    parser.restrict(
-        "--known", reason="only the viewer and the HTML report of a whole store show marks", when=_shows_no_marks
+    parser.warn_if_ignored(
+        "--known",
+        reason="only the viewer and the HTML report of a whole store show known findings",
+        when=_shows_no_marks,
     )
     return parser
 

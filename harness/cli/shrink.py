@@ -27,9 +27,9 @@ from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.plan.plan import Fields, is_whole, merge_fields, read_fields
+from splitbrain.harness.plan.plan import Fields, is_generated, merge_fields, read_fields
 from splitbrain.harness.products.choices import COMMANDS, with_commands
-from splitbrain.harness.runs.ignored_options import Configuration
+from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.harness.shrink.shrinker import ShrinkResult
 
@@ -139,8 +139,8 @@ def _resolve_file(path: Path, commands: Fields) -> Test:
     if not selection.environment.is_simulated:
         raise UsageError(f"{path} is a plan for {selection.plan.on}. Run it, and name the directory of a failing run.")
     test = resolve(fields)
-    given = merge_fields({} if is_whole(fields) else fields, {"options": commands})
-    warn_of_ignored(Configuration(given, [test]))
+    given = merge_fields({} if is_generated(fields) else fields, {"options": commands})
+    warn_of_ignored(GivenSettings(given, [test]))
     return test
 
 

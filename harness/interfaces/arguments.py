@@ -57,7 +57,7 @@ class _Store(argparse.Action):
     """The default action. If a flag is repeated, lists accumulate; otherwise the last value wins, with a warning.
 
     Attributes:
-        separator: Between the items of a text that is a list. The types `names` and `settings` need none.
+        separator: Between the items of a list-valued string. The types `names` and `settings` need none.
     """
 
     def __init__(self, separator: str = "", **settings: Any) -> None:
@@ -102,17 +102,17 @@ class Parser(argparse.ArgumentParser):
         self.advise: Callable[[str], str] = lambda _flag: ""
         self.other_flags: list[str] = []
         self.typed: set[argparse.Action] = set()
-        self._restrictions: list[tuple[str, str, Callable[[argparse.Namespace], bool]]] = []
+        self._ignored_flags: list[tuple[str, str, Callable[[argparse.Namespace], bool]]] = []
         self.register("action", None, _Store)
 
-    def restrict(self, *flags: str, reason: str, when: Callable[[argparse.Namespace], bool]) -> None:
+    def warn_if_ignored(self, *flags: str, reason: str, when: Callable[[argparse.Namespace], bool]) -> None:
         """Declare `when` flags are ignored. A user who types one then gets a warning that ends with `reason`."""
-        self._restrictions += [(flag, reason, when) for flag in flags]
+        self._ignored_flags += [(flag, reason, when) for flag in flags]
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
         self.typed.clear()
         parsed, rest = super().parse_known_args(args, namespace)
-        for flag, reason, is_ignored in self._restrictions:
+        for flag, reason, is_ignored in self._ignored_flags:
             action = self._option_string_actions[flag]
             is_typed = action in self.typed or getattr(parsed, action.dest) is True  # a switch has no value
             if is_typed and is_ignored(parsed):

@@ -287,7 +287,10 @@ def merge_fields(base: Fields, changes: Fields) -> dict[str, Any]:
     merged = {**base, **changes}
     if "episodes" not in changes and any(name in changes for name in FAULT_FIELDS):
         merged.pop("episodes", None)
-    if changes.get("check"):  # it overrides its older spellings, as any option overrides a plan file
+    # --check and its older spellings override each other, as any option overrides a plan file.
+    if changes.get("checkers") and "check" not in changes:
+        merged.pop("check", None)
+    if changes.get("check"):
         for name in {"checkers", "level"}.difference(changes):
             merged.pop(name, None)
     for name in TABLES:
@@ -296,7 +299,7 @@ def merge_fields(base: Fields, changes: Fields) -> dict[str, Any]:
     return merged
 
 
-def is_whole(fields: Fields) -> bool:
+def is_generated(fields: Fields) -> bool:
     """Whether splitbrain wrote these fields, as in a run's plan.json: no user spells out all of them."""
     return all(name in fields for name in (*FAULT_FIELDS, *TABLES, "operations"))
 

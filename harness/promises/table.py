@@ -19,6 +19,7 @@ import msgspec
 
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.plan import Setting
+from splitbrain.harness.plan.plan import FAULT_ALIASES
 from splitbrain.harness.verdicts.guarantees import STRICT, Level, level_of
 from splitbrain.harness.verdicts.verdict import AnomalyKind
 
@@ -193,7 +194,7 @@ class PromiseTable:
 
 def _parse_faults(combination: str) -> Faults:
     """Parse "partition+kill"; "" is no fault."""
-    return frozenset(combination.split("+")) - {""}
+    return frozenset(FAULT_ALIASES.get(kind, kind) for kind in combination.split("+") if kind)
 
 
 def _forbids(level: Level, broken: Level, kind: AnomalyKind | None) -> bool:

@@ -61,7 +61,7 @@ FIELD_CONDITIONS: Final[dict[str, Sequence[Condition]]] = {
 
 
 @dataclass(frozen=True)
-class Configuration:
+class GivenSettings:
     """What a user has set for a run or a hunt.
 
     Attributes:
@@ -75,7 +75,7 @@ class Configuration:
     varies_options: bool = False
 
 
-def describe_ignored(configurations: Iterable[Configuration]) -> list[str]:
+def describe_ignored(configurations: Iterable[GivenSettings]) -> list[str]:
     """Return a warning for each setting that applies to none of the tests that have it."""
     warnings: dict[tuple[str, str], str] = {}
     applied = set()

@@ -180,9 +180,11 @@ def _build_table(plan: Plan, names: Sequence[str]) -> PromiseTable:
     breaks = []
     if "durability" not in names:
         given_up = " ".join([*guarantees, "durability"])
-        breaks.append(Break(given_up, f"a power failure may lose data, and {flag} has no durability", faults="power"))
+        breaks.append(
+            Break(given_up, f"a power failure may lose data, and {flag} does not include durability", faults="power")
+        )
         if _may_hold_only_copy_in_memory(plan, names):
-            reason = f"a kill may lose data that is only in memory, and {flag} has no durability"
+            reason = f"a kill may lose data that is only in memory, and {flag} does not include durability"
             breaks.append(Break(given_up, reason, faults="kill"))
     return PromiseTable({}, *breaks, guarantees=guarantees, isolation=isolation)
 
@@ -203,7 +205,9 @@ def check_names(plan: Plan) -> None:
     _check_guarantee_names("--promises", plan.promises)
     for checker in suites.create_checkers([name for name in plan.check if not is_isolation_level(name)]):
         if not checker.info.judged:
-            raise PlanError(f"--check: {checker.info.name} is not a guarantee, and runs by itself where it applies.")
+            raise PlanError(
+                f"--check: {checker.info.name} is not a guarantee. It runs automatically; remove it from --check."
+            )
     if plan.check and plan.checkers:
         raise PlanError("--check replaces --checkers: name everything in --check.")
     checked_level = _find_level(plan.check)

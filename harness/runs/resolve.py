@@ -286,7 +286,7 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
     if not isinstance(system, Simulated):
         system_options = (*system_options, UPGRADE_TO)
     return Selection(
-        plan=plan,
+        plan=replace_fault_aliases(plan),
         system=system,
         workload=workload,
         environment=environment,
@@ -316,7 +316,7 @@ def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, 
     names = {"system": system_name}
     if workload is not None:
         names["workload"] = workload.name
-    return replace_fault_aliases(build_plan({**defaults, **names, **fields}))
+    return build_plan({**defaults, **names, **fields})
 
 
 def _with_addresses_of_url(plan: Plan, clients: UrlClients, environment: EnvironmentKind) -> Plan:

@@ -42,13 +42,13 @@ from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op
 from splitbrain.harness.history.validate import EventCheck
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import FAULT_ALIASES, Fields, is_whole
+from splitbrain.harness.plan.plan import FAULT_ALIASES, Fields, is_generated
 from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.publishing.keep import begin_run, keep
 from splitbrain.harness.runs.driver import Controls
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.ignored_options import Configuration, describe_ignored, describe_overridden
+from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored, describe_overridden
 from splitbrain.harness.runs.resolve import Test, require_available, resolve, select
 from splitbrain.workloads.protocol import Workload
 
@@ -398,7 +398,7 @@ def resolve_for_test(fields: Fields, system: System | None = None, workload: Wor
     if selection.environment.is_simulated:
         raise PlanError('A test cannot call simulated servers: add on="local" or on="docker", or use @simulate.')
     own_calls = _OwnCalls(selection.workload)
-    given = {} if is_whole(fields) else fields
+    given = {} if is_generated(fields) else fields
     fields = {**fields, "time_limit_s": TIME_LIMIT_S}
 
     plain = resolve({**fields, "nemesis": ()}, system=system, workload=own_calls)
@@ -407,7 +407,7 @@ def resolve_for_test(fields: Fields, system: System | None = None, workload: Wor
     kinds = tuple(dict.fromkeys([*usual, *fields.get("nemesis", ())]))
     test = resolve({**fields, "nemesis": kinds}, system=system, workload=own_calls)
     overridden = describe_overridden(given, DRIVEN_FIELDS, "the test makes its own operations and faults")
-    ignored = describe_ignored([Configuration(given, [dataclasses.replace(test, workload=selection.workload)])])
+    ignored = describe_ignored([GivenSettings(given, [dataclasses.replace(test, workload=selection.workload)])])
     for sentence in [*overridden, *ignored]:
         warnings.warn(sentence, stacklevel=2)
     require_available(test)

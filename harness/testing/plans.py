@@ -15,11 +15,11 @@ from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import Fields, is_whole
+from splitbrain.harness.plan.plan import Fields, is_generated
 from splitbrain.harness.publishing.keep import begin_run, keep
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.ignored_options import Configuration, describe_ignored, find_changed_fields
+from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored, find_changed_fields
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly
 from splitbrain.harness.runs.resolve import Test, require_available, select
 from splitbrain.harness.runs.resolve import resolve as resolve_quietly
@@ -51,11 +51,11 @@ def resolve(
         if plan != test.plan:  # otherwise splitbrain has written it
             changed = find_changed_fields(select(plan, system=system, workload=workload))
             given = {name: value for name, value in changed.items() if value != getattr(Plan(), name)}
-    elif not is_whole(plan):
+    elif not is_generated(plan):
         given = dict(plan)
     if base_image is not None:
         given["base_image"] = base_image
-    for sentence in describe_ignored([Configuration(given, [test])]):
+    for sentence in describe_ignored([GivenSettings(given, [test])]):
         warnings.warn(sentence, stacklevel=2)
     return test
 

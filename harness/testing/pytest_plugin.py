@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 SEEDS_DEFAULT: Final = 20
 SHRINK_BUDGET_S: Final = 30.0
 RUNNING_MODULES: Final = ("splitbrain.harness.testing.seeds", "splitbrain.harness.runs.execute")
-"""A suite that has imported one of these modules makes runs."""
+"""A suite that has imported one of these modules uses splitbrain."""
 NO_HASH_SEED: Final = f"Set {set_order.VARIABLE}=0, or splitbrain's simulated runs may not be reproducible."
 OUTCOME: Final = "splitbrain_outcome"
 """The attribute of a test's report that has the outcome of its run. Pytest-xdist passes it on."""

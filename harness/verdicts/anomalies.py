@@ -69,7 +69,7 @@ def describe_count_limit(verdict: Verdict) -> str:
     if verdict.per_key:
         return "the checker stops at the first violation of each key"
     if _is_incomplete(verdict):
-        return "the checker did not locate every anomaly"
+        return "the checker stopped early, so there may be more"
     return ""
 
 

@@ -20,6 +20,7 @@ import msgspec
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, UsageError
+from splitbrain.harness.plan.plan import FAULT_ALIASES
 
 FAULTS_FILE: Final = "faults.json"
 
@@ -150,6 +151,7 @@ def find_facts(kind: str, stored: Mapping[str, FaultFacts] = NO_KINDS) -> FaultF
     """Return the facts of a kind: those in `stored`, else those in the registry, else UNKNOWN."""
     if kind in stored:
         return stored[kind]
+    kind = FAULT_ALIASES.get(kind, kind)
     if not registry.has("faults", kind):
         return UNKNOWN
     try:

@@ -25,8 +25,8 @@ from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
     ROW_GLYPHS,
-    count_faults_by_type,
     describe_outcomes,
+    format_fault_counts,
     format_fault_name,
     format_outcome,
     list_facts,
@@ -71,7 +71,7 @@ def _render_paragraphs(result: Result, story: Story | None) -> Iterator[str]:
         cells = [(f"{ROW_GLYPHS[row.outcome].unicode} {row.outcome}", row.guarantee, row.detail) for row in rows]
         yield _render_table(("", "guarantee", "result"), cells)
     if result.faults:
-        yield f"**Faults:** {escape_markdown(count_faults_by_type(result.faults))}"
+        yield f"**Faults:** {escape_markdown(format_fault_counts(result.faults))}"
     if result.reason:
         yield f"> **Why:** {_clean(result.reason, 2000)}"
     for note in (result.truncated, *result.notes):

@@ -38,7 +38,7 @@ from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
     ROW_GLYPHS,
-    count_faults_by_type,
+    format_fault_counts,
     format_fault_name,
     summarize_faults,
     summarize_verdict,
@@ -210,7 +210,7 @@ def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
         yield "System", _summarize_system(result.plan)
     yield "Load", _summarize_load(result, content.shrunk)
     if result.faults or result.plan:
-        yield "Faults", count_faults_by_type(result.faults)
+        yield "Faults", format_fault_counts(result.faults)
     for row in content.story.nodes:
         if row.versions:
             yield f"Version of {row.node}", describe_versions(row)

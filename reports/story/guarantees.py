@@ -53,20 +53,24 @@ def _list_requested(result: Result) -> list[str]:
 def _list_checked(result: Result, requested: list[str]) -> Iterator[tuple[str, Verdict]]:
     """Yield each guarantee with the verdict, or the part of one, that is about it."""
     for verdict in result.verdicts:
-        is_requested = verdict.checker in requested
-        if not is_requested and not _gets_row(verdict):
+        if verdict.checker not in requested and not _gets_row(verdict):
             continue
-        if verdict.level and not is_requested:  # the plan may name the level by a synonym
-            names = [name for name in requested if level_of(name) == level_of(verdict.level)] or [verdict.level]
-        elif is_requested or not verdict.guarantees:
-            names = [verdict.checker]
-        else:
-            names = sorted(verdict.guarantees, key=lambda name: (_ORDER.get(name, len(_ORDER)), name))
+        names = _name_rows(verdict, requested)
         parts = {}
         if verdict.answer != "unknown":  # the parts of a withdrawn verdict still have their answers
             parts = {guarantee: part for part in verdict.parts for guarantee in part.guarantees}
         for name in dict.fromkeys([*names, *(name for name in requested if name in parts)]):
             yield name, parts.get(name, verdict)
+
+
+def _name_rows(verdict: Verdict, requested: list[str]) -> list[str]:
+    if verdict.checker in requested:  # one row for "pram", and not also for its three parts
+        return [verdict.checker]
+    if verdict.level:  # the plan may name it by a synonym, such as "PL-SI"
+        return [name for name in requested if level_of(name) == level_of(verdict.level)] or [verdict.level]
+    if not verdict.guarantees:  # such as "log-pattern"
+        return [verdict.checker]
+    return sorted(verdict.guarantees, key=lambda name: (_ORDER.get(name, len(_ORDER)), name))
 
 
 def _gets_row(verdict: Verdict) -> bool:

@@ -116,7 +116,7 @@ class LogEvent:
 
     @property
     def is_time_ambiguous(self) -> bool:
-        """Whether a skewed clock leaves several times for it."""
+        """Whether a skewed clock makes its time ambiguous."""
         return self.log is not None and self.log.is_time_ambiguous
 
 

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from math import log10
-from typing import Final, NamedTuple, get_args
+from typing import Final, NamedTuple
 
 import msgspec
 from rich.cells import cell_len
@@ -25,6 +25,7 @@ from rich.text import Text
 
 from splitbrain.harness.verdicts.fault_facts import Family
 from splitbrain.reports.story.structure import NodeFault, NodeRow, Story, StoryOperation
+from splitbrain.reports.summary import Glyph
 from splitbrain.reports.text import format_pause
 
 NAME_WIDTH_MAX: Final = 12
@@ -40,6 +41,17 @@ GAP_MIN: Final = 5
 """The least number of columns between two moments."""
 _ROLE_LABELS: Final = {"leader": (" leader ",), "replaced": (" still acts as leader ", " replaced "), "follower": ()}
 """The first label that fits is drawn."""
+FAULT_GLYPHS: Final[dict[Family, Glyph]] = {
+    "partition": Glyph("▒", "#"),
+    "network": Glyph("≈", "~"),
+    "client": Glyph("»", ">"),
+    "crash": Glyph("×", "x"),
+    "pause": Glyph("║", "|"),
+    "clock": Glyph("∙", "o"),
+    "disk": Glyph("≡", "%"),
+    "resources": Glyph("+", "+"),
+    "other": Glyph("░", "*"),
+}
 STYLES: Final = {
     "leader": "bold",
     "replaced": "red",
@@ -66,13 +78,11 @@ class Signs:
     failed: str = "╳"
     open: str = "▷"
     point: str = "│"
-    faults: str = "▒≈»×║∙≡+░"
-    """One for each `Family`, in its order."""
     minus: str = "−"
     ruler: str = "─"
 
     def choose_fault(self, family: Family) -> str:
-        return self.faults[get_args(Family).index(family)]
+        return FAULT_GLYPHS[family].choose(unicode=self is not ASCII)
 
 
 UNICODE: Final = Signs()
@@ -86,7 +96,6 @@ ASCII: Final = Signs(
     failed="x",
     open=">",
     point="|",
-    faults="#~>x|o%+*",
     minus="-",
     ruler="-",
 )
@@ -336,7 +345,7 @@ def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _TextRow:
         right = line.width if role.stop_ns >= last_ns else axis.column(role.stop_ns)
         line.fill(left, right, getattr(signs, role.state), role.state)
         line.write_label(left, right, _ROLE_LABELS[role.state], role.state)
-    for role in row.roles:  # a term that is shorter than a column still shows
+    for role in row.roles:  # a generation that is shorter than a column still shows
         if role.state == "leader" and first_ns <= role.start_ns <= last_ns:
             line.write(axis.column(role.start_ns), signs.leader, role.state)
     for fault in row.troubles:

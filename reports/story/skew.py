@@ -1,6 +1,6 @@
 """Corrects the timestamps in a node's log by the clock offsets that the faults have measured.
 
-A skewed clock shows some times twice. With an offset of +3 s from 5 s to 9 s, the timestamp 10 s was written at 7 s or
+A skewed clock repeats timestamps. With an offset of +3 s from 5 s to 9 s, the timestamp 10 s was written at 7 s or
 at 10 s:
 
     true time   0 ─────── 5 ─────── 9 ─────── 13
@@ -60,6 +60,7 @@ class _Period:
     stop_ns: float
     offset_ns: float | None = 0.0
     rate: float = 1.0
+    is_estimate: bool = False
 
     def find_candidate(self, stamp_ns: int) -> _Candidate | None:
         """Return when the clock showed this timestamp; None if it never did in this period."""
@@ -72,8 +73,7 @@ class _Period:
         time_ns = (stamp_ns - self.offset_ns) / self.rate
         if abs(whole.clamp(time_ns) - time_ns) > TOLERANCE_NS:
             return None
-        # The rate of a drifting clock comes from two readings whose own times are only roughly known.
-        return _Candidate(time_ns, time_ns, is_estimate=self.rate != 1)
+        return _Candidate(time_ns, time_ns, self.is_estimate)
 
 
 @dataclass(frozen=True)
@@ -163,20 +163,25 @@ def _list_skewed_periods(fault: FaultWindow, measured: Sequence[ClockReadings], 
         yield replace(period, offset_ns=None)
         return
     injection, *healings = measured
-    first_ns = injection.first_ms * MILLISECOND_NS
-    injected_ns = injection.last_ms * MILLISECOND_NS
-    final_ns = healings[0].first_ms * MILLISECOND_NS if healings else injected_ns
-    if abs(injected_ns) <= TOLERANCE_NS:  # a strobe was read after a jump, and after the jump back
+    first_offset_ns = injection.first_ms * MILLISECOND_NS
+    offset_ns = injection.last_ms * MILLISECOND_NS
+    if abs(offset_ns) <= TOLERANCE_NS:  # a strobe was read after a jump, and after the jump back
         yield period
-        yield replace(period, offset_ns=first_ns)
-    elif abs(final_ns - injected_ns) <= TOLERANCE_NS:
-        yield replace(period, offset_ns=injected_ns)
-    else:
-        rate = 1 + (final_ns - injected_ns) / max(1, healings[0].begin_ns - injection.end_ns)
-        if rate < FROZEN_RATE:
-            rate = 0
-        shown_ns = injection.end_ns + injected_ns
-        yield replace(period, offset_ns=shown_ns - rate * injection.end_ns, rate=rate)
+        yield replace(period, offset_ns=first_offset_ns)
+        return
+    if not healings:  # nothing shows whether the offset stayed the same
+        yield replace(period, offset_ns=offset_ns, is_estimate=True)
+        return
+    drift_ns = healings[0].first_ms * MILLISECOND_NS - offset_ns
+    if abs(drift_ns) <= TOLERANCE_NS:
+        yield replace(period, offset_ns=offset_ns)
+        return
+    # The rate comes from two readings whose own times are only roughly known.
+    rate = 1 + drift_ns / max(1, healings[0].begin_ns - injection.end_ns)
+    if rate < FROZEN_RATE:
+        rate = 0
+    shown_ns = injection.end_ns + offset_ns
+    yield replace(period, offset_ns=shown_ns - rate * injection.end_ns, rate=rate, is_estimate=True)
 
 
 def _rule_out_by_order(lines: list[list[_Candidate]]) -> None:

@@ -33,7 +33,7 @@ class LogLine(msgspec.Struct, frozen=True, omit_defaults=True):
         file: relative to `nodes/`.
         line: counted from 1.
         text: the line, shortened.
-        is_time_ambiguous: whether the node's skewed clock leaves several times for the line.
+        is_time_ambiguous: whether the node's skewed clock makes its time ambiguous.
     """
 
     node: str
@@ -132,7 +132,7 @@ class RoleSpan(msgspec.Struct, frozen=True, omit_defaults=True):
         state: "replaced" is a node that still acts as leader although another one leads a newer generation.
         start_ns, stop_ns: stop is the end of the run for the last span.
         generation: of its leadership, or of the leader that it follows; 0 when the log does not say.
-        is_time_ambiguous: whether the node's skewed clock leaves several times for its start or its end.
+        is_time_ambiguous: whether the node's skewed clock makes its start or its end ambiguous.
     """
 
     state: State
@@ -326,7 +326,7 @@ class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         untested: what never happened, in sentences.
     """
 
-    schema: int = 1
+    schema: int = 2
     headline: str
     summary: str = ""
     moments: tuple[Moment, ...] = ()

@@ -43,9 +43,9 @@ from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
     ROW_GLYPHS,
-    count_faults_by_type,
     describe_missing_recheck,
     describe_outcomes,
+    format_fault_counts,
     format_outcome,
     list_facts,
     summarize_faults,
@@ -301,7 +301,7 @@ class _ReportWriter:
         # These lines always appear.
         head = [*self._format_head(), *self._format_guarantees()]
         if self._result.plan or self._result.faults:
-            head += wrapper.label("faults", count_faults_by_type(self._result.faults), max_lines=None)
+            head += wrapper.label("faults", format_fault_counts(self._result.faults), max_lines=None)
         moments = _format_moments(story, wrapper)
         tail = self._format_findings() if story.groups else list(self._format_what_was_tested())
         tail += _format_cause(story, wrapper)
@@ -309,7 +309,8 @@ class _ReportWriter:
         tail += _format_versions(story, wrapper)
         tail += _format_file_lines(story, wrapper)
         tail += self._format_notes()
-        spare = LINES_MAX - len(head) - len(moments) - len(tail)
+        picture = self._draw_picture()
+        spare = LINES_MAX - len(head) - len(moments) - len(picture) - len(tail)
         if with_commands:
             commands = self._format_commands(with_recheck=True)
             if len(commands) > spare:
@@ -327,8 +328,6 @@ class _ReportWriter:
             if spare >= len(extra):
                 tail = extra + tail
                 spare -= len(extra)
-        picture = self._draw_picture()
-        spare -= len(picture)
         blocks = [block for block in (moments, picture, tail) if block]
         if spare >= len(summary) + len(blocks):  # with a blank line before each block
             head += summary
@@ -390,7 +389,7 @@ class _ReportWriter:
         levels = find_weakest_broken(self._result.verdicts)
         if {row.guarantee for row in self._story.guarantees}.issuperset(levels):
             return []
-        return self._wrapper.label("level", f"weakest known broken: {', '.join(levels)}", max_lines=2)
+        return self._wrapper.label("level", f"weakest known to be violated: {', '.join(levels)}", max_lines=2)
 
     def _format_possible_states(self) -> list[Text]:
         """Name the object's possible states when the story begins, if a checker has computed them."""

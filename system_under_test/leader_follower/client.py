@@ -115,7 +115,7 @@ class StoreClient:
             return read
         follower_request = {**request, "mode": "session", "token": read.applied}
         follower_read = self._complete(op, await self._ask(op.node, op, follower_request, deadline))
-        self._leader = read.node  # `_complete` takes the node that responds for the leader
+        self._leader = read.node  # `_complete` assumes that the responder is the leader
         return follower_read
 
     async def _check_contains(self, op: Op) -> Op:

@@ -260,7 +260,7 @@ def compare_terminal(output: str, truth: Truth) -> None:
     _compare_fault_counts(text, truth)
     for reads in truth.stale.values():
         assert not reads or re.search(rf"found .*(?<!at least )\b{len(reads):,} read", text)
-    if re.search(r"(?m)^ time +0 s", output):  # the timeline of the whole run
+    if output.startswith("VALID"):  # it has the timeline of the whole run
         assert set(re.findall(r"(?m)^ (n\d) .*[━=]", output)) == {node for node, _ in truth.elections}
         rows = re.findall(r"(?m)^ (partition|clock-skew) +(\S)", output)
         assert {kind for kind, _ in rows} == {fault.kind for fault in truth.faults} & {"partition", "clock-skew"}
@@ -313,6 +313,7 @@ def _compare_leaders(rows: list[Json], truth: Truth) -> None:
     kills = [fault for fault in truth.faults if fault.kind == "kill"]
     for term, roles in terms.items():
         if any(role.get("is_time_ambiguous") for role in roles):
+            assert any(fault.kind == "clock-skew" and term[0] in fault.nodes for fault in truth.faults)
             continue
         earliest_ns, latest_ns = truth.elections[term]
         assert earliest_ns - SLACK_NS <= roles[0]["start_ns"] <= latest_ns + SLACK_NS, term

@@ -26,7 +26,7 @@ def build_parser() -> Parser:
     parser.add_argument("--link", default="", help="where to read more")
     add_store(parser)
     add_known(parser, default=Path(KNOWN))
-    parser.restrict("--link", reason="no finding is named", when=lambda args: args.finding is None)
+    parser.warn_if_ignored("--link", reason="no finding is named", when=lambda args: args.finding is None)
     return parser
 
 

@@ -1,4 +1,4 @@
-"""A verdict lists a hundred examples, but every checker's anomalies are all counted and plotted."""
+"""A verdict lists a hundred examples, but all anomalies are counted and plotted."""
 
 import json
 

@@ -81,6 +81,7 @@ def test_clock_is_the_old_name_of_clock_skew():
         (THREE, 0, "valid valid valid"),
         (f"{THREE} --read leader", 0, "valid untested untested"),
         (f"{THREE} -w register", 0, "valid untested untested"),
+        (f"{THREE} --nodes 1", 0, "valid untested untested"),
         (f"{THREE} --rate 5", 2, "untested untested untested"),
         ("--check monotonic-reads,read-your-writes --read leader", 2, "untested untested"),
         ("--check read-your-writes,durability --read follower", 1, "violation valid"),
@@ -90,7 +91,7 @@ def test_clock_is_the_old_name_of_clock_skew():
 )
 def test_a_row_is_valid_only_if_its_guarantee_was_tested(options, code, outcomes, tmp_path, capsys):
     short = "--nodes 3 --nemesis none --time-limit 0.5 --quiet-period 0.2 --seed 1 --json"
-    assert main(["run", *f"{options} {short}".split(), "--store", str(tmp_path)]) == code
+    assert main(["run", *f"{short} {options}".split(), "--store", str(tmp_path)]) == code
     rows = [(row["guarantee"], row["outcome"]) for row in json.loads(capsys.readouterr().out)["story"]["guarantees"]]
     names = options.split()[1].split(",")
     assert rows[: len(names)] == list(zip(names, outcomes.split(), strict=True))

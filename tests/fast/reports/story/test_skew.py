@@ -22,13 +22,13 @@ OFFSETS_S = {
 """The offset of n1's clock at each time between 5 s and 9 s."""
 
 
-def make_clocks(offset_s, *, is_measured=True):
+def make_clocks(offset_s, *, is_measured=True, is_healed=True):
     fault = {"fault": "clock-skew-1", "nodes": ["n1"]}
     injected = {"clocks_ms": {"n1": [1000 * offset_s(5), 1000 * offset_s(5.3)]}} if is_measured else {}
     healed = {"clocks_ms": {"n1": [1000 * offset_s(9), 0]}} if is_measured else {}
     steps = [(4.9, "start", None), (5.3, "start", fault | injected), (9, "stop", None), (9.1, "stop", fault | healed)]
     events = []
-    for time_s, verb, value in steps:
+    for time_s, verb, value in steps if is_healed else steps[:2]:
         outcome = "ok" if value else "invoke"
         time_ns = round(time_s * SECOND)
         events.append(
@@ -68,3 +68,8 @@ def test_without_a_measurement_only_the_lines_of_that_node_are_marked():
     clocks = make_clocks(OFFSETS_S["ahead"], is_measured=False)
     assert clocks.correct("n1", [12 * SECOND]) == [(12 * SECOND, True)]
     assert clocks.correct("n2", [12 * SECOND]) == [(12 * SECOND, False)]
+
+
+def test_the_times_under_a_fault_that_was_never_healed_are_marked():
+    [time] = make_clocks(OFFSETS_S["fast"], is_healed=False).correct("n1", [8 * SECOND])
+    assert time.is_ambiguous

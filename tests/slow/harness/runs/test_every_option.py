@@ -8,7 +8,7 @@ from splitbrain.harness.cli.listing import find_workloads
 from splitbrain.harness.plan.flags import FLAGS
 from splitbrain.harness.plan.plan import FAULT_FIELDS, merge_fields
 from splitbrain.harness.runs.execute import execute_in_scratch
-from splitbrain.harness.runs.ignored_options import Configuration, describe_ignored
+from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored
 from splitbrain.harness.runs.resolve import resolve, select
 
 SHORT = {"nodes": 3, "seed": 1, "rate": 100.0, "time_limit_s": 0.6, "quiet_s": 0.1, "nemesis": []}
@@ -83,7 +83,7 @@ def find_mismatches(base, changes):
     mismatches = []
     for change in changes:
         test = resolve(merge_fields(base, change))
-        warnings = describe_ignored([Configuration(change, [test])])
+        warnings = describe_ignored([GivenSettings(change, [test])])
         has_effect = record(test) != usual
         if has_effect == bool(warnings):
             mismatches.append((change, warnings))
