@@ -104,7 +104,7 @@ def choose_example(
     """Return the simplest example among the `anomalies` of this `kind` and the `further` examples."""
     examples = list(further)
     for anomaly in anomalies:
-        if anomaly.name == kind.name and (example := _example_from_anomaly(history.operations, anomaly, kind)):
+        if anomaly.name == kind.name and (example := example_from_anomaly(history.operations, anomaly, kind)):
             examples.append(example)
     return _find_simplest(examples, _find_landmarks(history))
 
@@ -271,7 +271,7 @@ def _name_key(call: ClientCall) -> str:
 # ── the anomalies of the checkers ────────────────────────────────────────────────────────────────────────────────────
 
 
-def _example_from_anomaly(operations: Operations, anomaly: Anomaly, kind: AnomalyKind) -> AnomalyExample | None:
+def example_from_anomaly(operations: Operations, anomaly: Anomaly, kind: AnomalyKind) -> AnomalyExample | None:
     """Return the operations that a checker names, shortened to what fits a story; None if it names none."""
     rows = find_rows(operations, anomaly.ops)
     if not rows:

@@ -17,7 +17,7 @@ from splitbrain.harness.verdicts.result import Finding, Result
 from splitbrain.harness.verdicts.verdict import Anomaly, Symptom, SymptomCase
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.story.calls import ClientCall, format_call_value, read_call
-from splitbrain.reports.story.examples import AnomalyExample, describe_delay, sort_calls
+from splitbrain.reports.story.examples import AnomalyExample, describe_delay, example_from_anomaly, sort_calls
 from splitbrain.reports.story.groups import with_parts
 from splitbrain.reports.story.kinds import with_count
 from splitbrain.reports.story.structure import AnomalyGroup, NodeRow
@@ -46,9 +46,13 @@ def regroup(
         )
         group = _recount(group, finding)
         examples = list(_list_examples(operations, symptom, anomalies))
-        examples_by_name[name] = examples
         if examples:
             group = _with_examples(group, finding, examples, operations, nodes, result.duration_ns)
+        elif not symptom.cases:  # it only renames the anomalies, so they remain the examples
+            renamed = [anomaly for anomaly in anomalies if anomaly.name == symptom.anomaly]
+            candidates = (example_from_anomaly(operations, anomaly, finding.kind) for anomaly in renamed)
+            examples = [example for example in candidates if example is not None]
+        examples_by_name[name] = examples
         new_groups.append(group)
     return new_groups, examples_by_name
 

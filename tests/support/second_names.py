@@ -57,6 +57,7 @@ def _rename(verdict: Verdict) -> Verdict:
     return replace(
         verdict,
         anomalies=tuple(replace(anomaly, name=PREFIX + anomaly.name) for anomaly in verdict.anomalies),
+        unlisted={PREFIX + name: indices for name, indices in verdict.unlisted.items()},
         kinds=tuple(rename_kind(kind) for kind in verdict.kinds),
         parts=tuple(_rename(part) for part in verdict.parts),
     )

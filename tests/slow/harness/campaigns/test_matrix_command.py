@@ -15,6 +15,7 @@ from tests.support.campaigns import make_cases_here, make_here
 
 FEW = ("--runs", "1", "--time-limit", "3")
 SAFE = "replication=quorum election=raft lease=off read=auto fsync=always fencing=true | none | "
+LEADER_ONLY = "lease=monotonic read=lease fsync=always fencing=true | clock-skew+partition | session"
 FOLLOWERS = "read=follower fsync=always fencing=true | pause+power | session"
 
 
@@ -54,7 +55,7 @@ def test_a_promise_that_is_not_kept_is_a_failure_and_its_run_is_kept(matrix, mon
 
 
 def test_a_row_whose_sessions_stay_with_the_leader_is_decided(matrix) -> None:
-    code, night = matrix("--only", f"{SAFE}session")
+    code, night = matrix("--only", LEADER_ONLY)
     assert code == 0
     assert list_rows(night) == [("holds", {"untested": 1}, 0)]
 

@@ -61,6 +61,7 @@ VARIATIONS = {
     "options": Variation({"read": "follower"}),
     # So short that it is over when it begins. A nanosecond is not: the processor's clock may stand still between ticks.
     "check_budget_s": Variation(1e-30),
+    "check": Variation(["read-your-writes"]),
     "checkers": Variation(["statistics"]),
     "level": Variation("read-committed", {"workload": "txn", **STALE}),
     "promises": Variation(["durability"], {"workload": "register", **STALE}),
