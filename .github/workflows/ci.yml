@@ -32,7 +32,7 @@ jobs:
           python-version: "3.11"
       - run: .github/actions/install-micromamba.sh
       # Root, because the base image is made by mmdebstrap and packages may be missing.
-      - run: sudo env "PATH=$PATH" "SPLITBRAIN_PRODUCTS=$PRODUCTS" bash .ci/run
+      - run: sudo env "PATH=$PATH" PYTHON=python3 "SPLITBRAIN_PRODUCTS=$PRODUCTS" bash .ci/run
         env:
           PRODUCTS: ${{ inputs.products }} # empty for a push or a pull request: the few that the gate always tests
       - name: What a failed test left behind

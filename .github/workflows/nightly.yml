@@ -155,7 +155,7 @@ jobs:
         with:
           python-version: "3.11"
       - run: .github/actions/install-micromamba.sh
-      - run: sudo env "PATH=$PATH" SPLITBRAIN_PRODUCTS=all bash .ci/run
+      - run: sudo env "PATH=$PATH" PYTHON=python3 SPLITBRAIN_PRODUCTS=all bash .ci/run
       # The long tests with containers, which the job `torture` cannot run.
       - run: sudo env "PATH=$PATH" make torture ARGS=tests/system
 

@@ -13,7 +13,7 @@ CONFIGURATIONS = {
     "follower reads": ("--read follower --combine", 1),
     "asynchronous": (f"{WEAK} --target leader", 1),
 }
-SEEDS = [*range(1, 5), *(pytest.param(seed, marks=pytest.mark.torture) for seed in range(5, 41))]
+SEEDS = [*range(1, 4), *(pytest.param(seed, marks=pytest.mark.torture) for seed in range(4, 41))]
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -56,7 +56,7 @@ def failed_checkers(result):
     return {part["checker"] for part in parts if part["answer"] == "invalid"}
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.torture)])
 @pytest.mark.parametrize("name", SAFE)
 def test_promised_guarantees_hold_under_all_faults(name, seed, run_json):
     rare = ("--interval", "2", "--duration", "0.5")  # with more faults, three nodes would hardly ever serve
