@@ -52,7 +52,7 @@ _PLACES: Final = (
     r"\b(?:mysql|mariadb)[\w-]*(?: [^\n;|&]*?)? -p(?!ort\b)" + _VALUE,  # mysql -pX
     r"\b(?:redis|valkey)-cli(?: [^\n;|&]*?)? -a +" + _VALUE,  # redis-cli -a X
     r"\b(?:mongosh|mongo|cqlsh|sshpass)(?: [^\n;|&]*?)? -p +" + _VALUE,  # mongosh -p X
-    r"""(?i:authorization: *(?:[a-z]+ +)?+)(?P<bare>[^\s'"\\]+)""",  # Authorization: Bearer X, or another scheme
+    r"""(?i:authorization: *(?>(?:[a-z]+ +)?))(?P<bare>[^\s'"\\]+)""",  # Authorization: Bearer X, or another scheme
     # X-Api-Key: X, on a line of its own
     rf"(?im:^[ \t]*(?:[\w-]*?{NAME.pattern}|(?!.*idempot)[\w-]+-key)): *(?!/)(?P<bare>[^\s${{]+)(?!\S)",
     r"""(?i:\bcookie): *[\w.-]+=(?P<bare>[^\n'"${]+)(?![^\n'"])""",  # Cookie: session=X

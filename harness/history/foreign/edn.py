@@ -39,9 +39,9 @@ _TOKEN: Final = re.compile(
     r"|(?P<whole>-?\d+)(?=[\s,\])}]|\Z)"
     r"|;[^\n]*"  # a comment
     r"|\Z"
-    r"|(?P<numbers>\[[0-9]{1,18}+(?:[ ][0-9]{1,18}+)*+\])"  # most of a long history is reads of sets and lists
+    r"|(?P<numbers>\[[0-9]{1,18}+(?>(?:[ ][0-9]{1,18}+)*)\])"  # most of a long history is reads of sets and lists
     r'|(?P<string>"(?:[^"\\]|\\.)*")'
-    r"|(?P<open>\{(?::[a-z]++[ ](?::[a-z-]++|[0-9]{1,18}+),[ ])*+|\#\{|[\[(])"  # with a map's first plain entries
+    r"|(?P<open>\{(?>(?::[a-z]++[ ](?::[a-z-]++|[0-9]{1,18}+),[ ])*)|\#\{|[\[(])"  # with a map's first plain entries
     r"|(?P<close>[\])}])"
     r"|(?P<discard>\#_)"
     r"|(?P<character>\\(?:newline|return|space|tab|formfeed|backspace|u[0-9A-Fa-f]{4}|.))"
