@@ -35,6 +35,8 @@ def workspace(tmp_path: Path, tickets: Path) -> tuple[Path, dict[str, str]]:
 
 def page_case(page: Path) -> object:
     """The page as a test case."""
+    if page.name == "leader-follower.md":  # it takes a minute, and test_statements.py makes most of its runs
+        return pytest.param(page, marks=[pytest.mark.torture])
     needs_real_time = any("real time" in command.needs for command in commands_of(page, docker=False))
     return pytest.param(page, marks=[pytest.mark.real_time] if needs_real_time else [])
 

@@ -152,7 +152,8 @@ def test_the_wheel_carries_the_licence(wheel: Path) -> None:
 
 def test_a_wheel_built_from_the_sdist_is_the_same(sdist: Path, wheel: Path, tmp_path: Path) -> None:
     with tarfile.open(sdist) as archive:
-        archive.extractall(tmp_path / "unpacked", filter="data")
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12's Python has no filters
+        archive.extractall(tmp_path / "unpacked")
     (unpacked,) = (tmp_path / "unpacked").iterdir()
     assert members(build("wheel", unpacked, tmp_path / "wheel", "*.whl")) == members(wheel)
 

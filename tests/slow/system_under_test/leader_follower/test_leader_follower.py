@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.harness.cli import main
 from splitbrain.harness.history.files import read_content
-from tests.support.torture import many
+from tests.support.torture import gate_or_torture, many
 
 FAST = ("--nodes", "3", "--interval", "1", "--duration", "1.5")
 QUORUM = ("--replication", "quorum", "--read", "leader")
@@ -60,7 +60,7 @@ def failed_checkers(result):
     return {part["checker"] for part in parts if part["answer"] == "invalid"}
 
 
-@pytest.mark.parametrize("seed", range(1, 11))
+@pytest.mark.parametrize("seed", gate_or_torture(range(1, 11), in_gate=(1, 2, 3)))
 def test_quorum_and_leader_reads_are_linearizable_under_partitions_and_kills(seed, run_json):
     code, result = run_json(*QUORUM, "--nemesis", "partition,kill", seed=seed)
     assert (code, result["outcome"]) == (0, "valid"), describe(result)

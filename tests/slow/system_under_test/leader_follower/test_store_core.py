@@ -7,9 +7,10 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     AppendAnswer,
 )
 from tests.support.leader_follower.store_pump import Pump
+from tests.support.torture import gate_or_torture
 
 
-@pytest.mark.parametrize("block", range(6))
+@pytest.mark.parametrize("block", gate_or_torture(range(6), in_gate=(0, 1)))
 def test_quorum_keeps_every_promise(block):
     for seed in range(block * 50, block * 50 + 50):
         nodes = 5 if seed % 10 == 0 else 3

@@ -60,11 +60,15 @@ async def groups_and_timeouts():
             raise ValueError("torn")
         return seconds
 
-    try:
+    async def run_group():
         async with asyncio.TaskGroup() as group:
             for _ in range(3):
                 group.create_task(sleep(5))
             group.create_task(sleep(0.01, fails=True))
+
+    try:
+        # In Python 3.11.2, a failed group breaks all later timeouts of its task, on any loop.
+        await asyncio.create_task(run_group())
     except* ValueError as errors:
         events.append([str(error) for error in errors.exceptions])
     with contextlib.suppress(TimeoutError):
