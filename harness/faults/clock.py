@@ -55,7 +55,8 @@ class Jump:
         self._offset_ms = context.planned.offset_ms
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        if self._random.random() < COMMON_SHARE:
+        # If every clock of the cluster jumped by the same offset, there would be no skew.
+        if self._random.random() < COMMON_SHARE and len(nodes) < len(self._nodes):
             offsets = dict.fromkeys(nodes, self._choose_offset_ns())
         else:
             offsets = {node: self._choose_offset_ns() for node in nodes}

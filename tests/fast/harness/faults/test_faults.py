@@ -177,6 +177,15 @@ def test_a_clock_jump_is_read_back_and_reset():
     assert cluster.clocks.offsets == {"n1": 0, "n3": 0}
 
 
+def test_clocks_differ_even_if_all_of_them_jump():
+    cluster = FakeCluster(clocks=FakeClocks())
+    nemesis, _ = run_faults(cluster, "start-clock-skew", target="all")
+    for _ in range(30):
+        assert len(set(cluster.clocks.offsets.values())) > 1
+        idle_time.run(nemesis.do("stop-clock-skew"))
+        idle_time.run(nemesis.do("start-clock-skew"))
+
+
 def test_clocks_jump_both_ways_and_by_all_orders_of_magnitude():
     cluster = FakeCluster()
     jumps_ms = []
