@@ -160,7 +160,7 @@ def _is_deletable(hot_key: str) -> bool:
     return int(hot_key[1:]) % 2 == 0
 
 
-def _list_questions(events: Sequence[Op], nodes: int) -> Iterator[Question]:
+def list_questions(events: Sequence[Op], nodes: int) -> Iterator[Question]:
     """Order the final reads so that they are a fair sample of the run if the time is too short for all."""
     value_of = {op.key: op.value for op in events if op.type == "invoke" and op.key == f"{WRITE_ONCE}{op.value}"}
     acknowledged = [op.key for op in events if op.f == "write" and op.type == "ok" and op.key in value_of]
@@ -280,7 +280,7 @@ class RegisterWorkload(Workload):
         On a real cluster, also look for writes that were reported as failed. A simulation makes up for that by its
         many runs, in which they show on hot keys.
         """
-        questions = list(_list_questions(events, len(plan.called_nodes())))
+        questions = list(list_questions(events, len(plan.called_nodes())))
         if not environment_traits(plan.on).is_simulated:
             questions += _list_refused(events)
         return read_back(plan, questions)

@@ -8,6 +8,8 @@ begin.
     p3  write 17 |----|                    the leader takes it
     p3  read from n2  |--|                 has n2 applied it?
     p3  read from n5     |--|              and n5?
+
+On a shared key, the next write hides a lost one. So if the plan names durability, some visits use a write-once key.
 """
 
 from __future__ import annotations
@@ -30,14 +32,16 @@ from splitbrain.harness.interfaces.system import LARGE_VALUE
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.data import VALUE_BYTES, VALUE_SIZES
-from splitbrain.workloads.keys import RotatingKeys, list_reads
+from splitbrain.workloads.keys import RotatingKeys
 from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import Question, ask_every_node, ask_for_latest
+from splitbrain.workloads.read_back import Question, ask_for_latest, read_back
+from splitbrain.workloads.register import WRITE_ONCE, list_questions
 from splitbrain.workloads.roles import Roles, assign_roles
 
 GUARANTEES: Final = (RYW, MR)
 WRITING_VISITS: Final = 0.75
 """Share of visits that begin with a write."""
+WRITE_ONCE_EVERY: Final = 3
 READS_MAX: Final = 3
 """The largest number of reads after a visit's first operation."""
 
@@ -59,6 +63,7 @@ class SessionOps:
     Attributes:
         nodes: The nodes to read from.
         gap_ns: The mean time between the starts of visits.
+        has_write_once_keys: Whether one in WRITE_ONCE_EVERY writes goes to a key of its own.
         next_value: The next unique value.
         next_ns: The earliest start of the next visit.
         visits: The visit in progress, by thread.
@@ -67,6 +72,7 @@ class SessionOps:
     keys: RotatingKeys
     nodes: tuple[str, ...]
     gap_ns: float
+    has_write_once_keys: bool = False
     next_value: int = 1
     next_ns: int = 0
     visits: Mapping[int | str, Visit] = field(default_factory=dict)
@@ -102,6 +108,9 @@ class SessionOps:
         next_ns = ctx.time_ns + int(ctx.random.random() * 2 * self.gap_ns)
         after = replace(self._with_visit(thread, visit), keys=keys, next_ns=next_ns)
         if ctx.random.random() < WRITING_VISITS:
+            if self.has_write_once_keys and self.next_value % WRITE_ONCE_EVERY == 0:
+                key = f"{WRITE_ONCE}{self.next_value}"
+                after = after._with_visit(thread, replace(visit, key=key))
             write = Op(process=process, time=ctx.time_ns, f="write", key=key, value=self.next_value)
             return write, replace(after, next_value=self.next_value + 1)
         return Op(process=process, time=ctx.time_ns, f="read", key=key, node=self._pick_node(ctx)), after
@@ -146,7 +155,12 @@ class SessionWorkload(Workload):
         keys = RotatingKeys.of(int(plan.options["keys"]), int(plan.options["ops-per-key"]))
         mean_reads = (1 + READS_MAX) / 2
         operations_per_visit = 1 + mean_reads
-        return SessionOps(keys=keys, nodes=plan.called_nodes(), gap_ns=operations_per_visit / plan.rate * 1e9)
+        return SessionOps(
+            keys=keys,
+            nodes=plan.called_nodes(),
+            gap_ns=operations_per_visit / plan.rate * 1e9,
+            has_write_once_keys="durability" in plan.guarantees,
+        )
 
     def roles(self, plan: Plan) -> Roles:
         """Patient sessions outlive a fault and remember what they saw. Impatient ones go on writing during it."""
@@ -156,8 +170,8 @@ class SessionWorkload(Workload):
         return ask_for_latest(events)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Read every key that was written from every node."""
-        return ask_every_node(plan, list_reads(events, ("write",)))
+        """Read every shared key from every node, and every acknowledged write-once key until a node returns it."""
+        return read_back(plan, list(list_questions(events, len(plan.called_nodes()))))
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (Sessions(GUARANTEES), Durability(), Extra(Token()), Extra(Staleness()))

@@ -510,7 +510,7 @@ def _describe_missed(operations: Operations, missed: Sequence[MissedWrite]) -> s
     return (
         f"{subject} missed, never seen again and then overwritten, which may hide a loss. For example, p{writer} wrote "
         f"{format_plain(write.value)} to {format_key(key)} (event {write.invoke}), and p{reader} later found an older "
-        f"value{at_node} (event {read.invoke}). Keys that are written only once settle this: --write-once 1."
+        f"value{at_node} (event {read.invoke}). Write-once keys settle this: --workload register --write-once 1."
     )
 
 
