@@ -188,6 +188,7 @@ def _apply_check(parser: Parser, args: argparse.Namespace) -> None:
     """Express --check by --level and --checkers: a guarantee is a level, or has a checker of its name."""
     if args.check and (args.level or args.checkers):
         parser.error("--check chooses the level and the checkers: leave out --level and --checkers")
+    suites.check_guarantee_names("--check", [part for name in args.check for part in name.split("+")])
     levels = [name for name in args.check if is_isolation_level(name)]
     if levels and len(args.check) > 1:
         parser.error("--check takes an isolation level only by itself")

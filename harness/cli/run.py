@@ -27,6 +27,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.finished import RunInterrupted
 from splitbrain.harness.runs.ignored_options import GivenSettings
+from splitbrain.harness.runs.promises import find_untested_promises
 from splitbrain.harness.runs.resolve import Test, enter_namespace, require_available, resolve, select
 
 if TYPE_CHECKING:
@@ -52,6 +53,8 @@ def main(argv: Sequence[str]) -> int:
         enter_namespace(select(fields).plan.on)
     test = resolve(fields, base_image=args.base_image)
     _check_combination(args, test)
+    if test.plan.check and "workload" not in fields:
+        _require_one_workload(test)
     plan_arguments.warn_of_ignored(GivenSettings(args.given, [test]))
     plan_arguments.hint_at_time_limit(args, test.plan)
     if args.dry:
@@ -95,6 +98,17 @@ def _check_combination(args: argparse.Namespace, test: Test) -> None:
     for name in ("jobs", "executor", "shard"):
         if getattr(args, name) is not None and args.runs is None:
             raise UsageError(f"--{name} divides many runs: add --runs N, or --matrix.")
+
+
+def _require_one_workload(test: Test) -> None:
+    """Reject guarantees that need different workloads, instead of choosing which of them to leave unchecked."""
+    untested = find_untested_promises(test)
+    if untested:
+        name, options = next(iter(untested.items()))
+        raise PlanError(
+            f"--check: a run has one workload, and {test.plan.workload} cannot test {', '.join(untested)}."
+            f" Test {name} in another run, with {options}, or use splitbrain hunt."
+        )
 
 
 def _require_writable(store: Path) -> None:

@@ -13,9 +13,10 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Final
 
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.base.errors import PlanError, suggest_name
 from splitbrain.harness.history import Header
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.verdicts.guarantees import LEVELS, is_isolation_level
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
@@ -35,6 +36,17 @@ _FORMER_CHECKERS: Final = {
 def get_current_name(checker: str) -> str:
     """Return the checker that does the job of one that a stored plan or verdict names."""
     return _FORMER_CHECKERS.get(checker, checker)
+
+
+def check_guarantee_names(flag: str, names: Sequence[str]) -> None:
+    """Raise `PlanError` unless each name is a checker or an isolation level, with at most one level."""
+    checkers = registry.names("checkers")
+    for name in names:
+        if name not in checkers and not is_isolation_level(name):
+            known = [*checkers, *(level.name for level in LEVELS)]
+            raise PlanError(f"{flag}: there is no guarantee {name!r}.{suggest_name(name, known)}")
+    if len(set(filter(is_isolation_level, names))) > 1:
+        raise PlanError(f"{flag} names several isolation levels: keep the strongest.")
 
 
 def create_planned_checkers(plan: Plan) -> list[Checker]:

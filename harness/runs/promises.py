@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError, suggest_name
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.judging import suites
 from splitbrain.harness.plan import Plan
@@ -23,7 +23,6 @@ from splitbrain.harness.verdicts.guarantees import (
     AT_LEAST_ONCE,
     EVENTUAL,
     EXACTLY_ONCE,
-    LEVELS,
     OF_SESSIONS,
     OF_SNAPSHOTS,
     STRICT,
@@ -201,8 +200,8 @@ def check_names(plan: Plan) -> None:
     """Raise `PlanError` if a guarantee or the level of the plan does not exist, or if they contradict each other."""
     if plan.level and level_of(plan.level) is None:
         raise PlanError(f"--level: {describe_unknown(plan.level)}.")
-    _check_guarantee_names("--check", plan.check)
-    _check_guarantee_names("--promises", plan.promises)
+    suites.check_guarantee_names("--check", plan.check)
+    suites.check_guarantee_names("--promises", plan.promises)
     for checker in suites.create_checkers([name for name in plan.check if not is_isolation_level(name)]):
         if not checker.info.judged:
             raise PlanError(
@@ -213,16 +212,6 @@ def check_names(plan: Plan) -> None:
     checked_level = _find_level(plan.check)
     if checked_level and plan.level and level_of(checked_level) != level_of(plan.level):
         raise PlanError(f"--check names the level {checked_level}, but --level is {plan.level}: leave out --level.")
-
-
-def _check_guarantee_names(flag: str, names: Sequence[str]) -> None:
-    checkers = registry.names("checkers")
-    for name in names:
-        if name not in checkers and not is_isolation_level(name):
-            known = [*checkers, *(level.name for level in LEVELS)]
-            raise PlanError(f"{flag}: there is no guarantee {name!r}.{suggest_name(name, known)}")
-    if len(set(filter(is_isolation_level, names))) > 1:
-        raise PlanError(f"{flag} names several isolation levels: keep the strongest.")
 
 
 def _find_level(names: Sequence[str]) -> str:
@@ -318,6 +307,8 @@ def _can_check(name: str, model: str) -> bool:
 def find_untested_promises(test: ResolvedTest) -> dict[str, str]:
     """Return the plan's `guarantees` that no checker of a test judges, each with options that would test it."""
     guarantees, levels = find_tested(find_judged(test), level_of(test.plan.level) or STRICT)
+    if test.plan.check:  # a stronger guarantee does not show that sessions moved between replicas
+        guarantees -= set(OF_SESSIONS) - find_judged(test)
     untested = {}
     guarantees.update(checker.info.name for checker in test.checkers)
     for name in test.plan.guarantees:

@@ -46,8 +46,11 @@ def list_guarantee_rows(result: Result) -> tuple[GuaranteeRow, ...]:
 
 
 def _list_requested(result: Result) -> list[str]:
-    names = result.plan.get("check") or result.plan.get("promises")
-    return list(map(str, names)) if isinstance(names, list | tuple) else []
+    requested: list[str] = []
+    for names in (result.plan.get("check"), result.plan.get("promises")):
+        if isinstance(names, list | tuple):
+            requested += map(str, names)
+    return requested
 
 
 def _list_checked(result: Result, requested: list[str]) -> Iterator[tuple[str, Verdict]]:

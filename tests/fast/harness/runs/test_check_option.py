@@ -71,6 +71,12 @@ def test_what_cannot_be_checked_is_rejected(options, message):
         parse(options)
 
 
+@pytest.mark.parametrize("other", ["read-committed", "unique-ids", "at-least-once"])
+def test_a_run_rejects_guarantees_that_need_different_workloads(other, capsys):
+    assert main(["run", "--check", f"monotonic-reads,{other}", "--dry"]) == 254
+    assert "cannot test monotonic-reads" in capsys.readouterr().err
+
+
 def test_clock_is_the_old_name_of_clock_skew():
     assert parse("--nemesis partition,clock --seed 1").plan == parse("--nemesis partition,clock-skew --seed 1").plan
 
@@ -85,7 +91,7 @@ def test_clock_is_the_old_name_of_clock_skew():
         (f"{THREE} --rate 5", 2, "untested untested untested"),
         ("--check monotonic-reads,read-your-writes --read leader", 2, "untested untested"),
         ("--check read-your-writes,durability --read follower", 1, "violation valid"),
-        ("--check PL-SI,monotonic-reads", 0, "valid untested"),
+        ("--check PL-SI,monotonic-reads -w txn", 0, "valid untested"),
         ("--check linearizability,monotonic-reads -w counter", 0, "valid untested"),
     ],
 )
@@ -95,3 +101,18 @@ def test_a_row_is_valid_only_if_its_guarantee_was_tested(options, code, outcomes
     rows = [(row["guarantee"], row["outcome"]) for row in json.loads(capsys.readouterr().out)["story"]["guarantees"]]
     names = options.split()[1].split(",")
     assert rows[: len(names)] == list(zip(names, outcomes.split(), strict=True))
+
+
+def run_for_outcomes(options, store, capsys):
+    main(["run", *options.split(), "--nodes", "3", "--seed", "1", "--json", "--store", str(store)])
+    return {row["guarantee"]: row["outcome"] for row in json.loads(capsys.readouterr().out)["story"]["guarantees"]}
+
+
+def test_a_promise_that_is_not_checked_gets_a_row(tmp_path, capsys):
+    options = "--check linearizability --promises linearizability,causal --nemesis none --time-limit 0.5"
+    assert run_for_outcomes(options, tmp_path, capsys)["causal"] == "untested"
+
+
+def test_the_session_workload_finds_lost_writes_that_later_writes_would_hide(tmp_path, capsys):
+    options = "--check durability,monotonic-writes --replication async --nemesis partition --target leader"
+    assert run_for_outcomes(f"{options} --time-limit 10 --rate 60", tmp_path, capsys)["durability"] == "violation"
