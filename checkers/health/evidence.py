@@ -653,7 +653,8 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
     else:
         could_fail_over = any(fault.facts.effect == "cuts" or fault.facts.interrupts for fault in run.faults)
         caveat = NO_FAILOVER if could_fail_over and run.changes_of_leader == 0 else ""
-        yield Gap("No change of leader was seen.", is_tolerated=True, caveat=caveat)
+        hint = " Try --target leader." if caveat and run.plan.target == "random" and not run.plan.faults else ""
+        yield Gap(f"No change of leader was seen.{hint}", is_tolerated=True, caveat=caveat)
 
 
 def _describe_leaders(run: RecordedRun) -> str:
@@ -678,16 +679,16 @@ def _need_hops(run: RecordedRun) -> Iterator[Gap]:
     checked = [name for name in OF_SESSIONS if name in run.checked]
     if not checked or TRANSACTIONS in run.checked or not np.any(run.served):  # "causal" is also an isolation level
         return
+    caveat = "no reads from replicas were tested"
     if len(run.plan.called_nodes()) == 1:
         detail = "Clients use a single address, so no session was seen to move between replicas."
-        yield Gap(detail, is_tolerated=True, guarantees=tuple(checked))
+        yield Gap(detail, is_tolerated=True, caveat=caveat if run.plan.check else "", guarantees=tuple(checked))
         return
     # Any hop tests the other session guarantees.
     untested = tuple(name for name in checked if not (run.hops[name] if name in HOPS else run.hops.total()))
     if not untested:
         return
     detail = "No session moved to another replica before a read."
-    caveat = "no reads from replicas were tested"
     if run.hops.total():  # only one of HOPS is untested
         detail = f"No session moved to another replica between a {HOPS[untested[0]]} and a read."
         caveat = f"{untested[0]} was not tested"
@@ -719,7 +720,7 @@ def _reads_in_one_place(run: RecordedRun) -> bool:
 def _describe_hops(guarantee: str, run: RecordedRun) -> str:
     if guarantee not in run.checked or len(run.plan.called_nodes()) == 1 or not run.hops[guarantee]:
         return ""
-    reads = f"{format_count(run.hops[guarantee], 'read')} followed the session's {HOPS[guarantee]}"
+    reads = f"Checked {format_count(run.hops[guarantee], 'read')} after a {HOPS[guarantee]}"
     if not run.answering or (run.servers is not None and run.servers.are_nodes_assumed):
         return f"{reads}. The client does not say whether another replica responded."
     return f"{reads} on another node."

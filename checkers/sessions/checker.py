@@ -250,6 +250,8 @@ class _SessionJudge:
 
     def _describe_valid(self, obliged: int) -> str:
         order = str(self.rules.definition)
+        if not obliged:
+            return f"No violation, but no read had to see an earlier write; judged by {order}."
         return f"{order[0].upper()}{order[1:]} explains all {obliged:,} reads that had to see an earlier write."
 
     def _verdict(
@@ -336,9 +338,14 @@ class _SessionJudge:
             if name in by_guarantee:
                 continue
             # Every guarantee presupposes INTEGRITY and WRITE_ORDER, so it falls with them.
-            broken = [other for other in by_guarantee if other in (INTEGRITY, WRITE_ORDER) or name in other.split("+")]
+            broken = [other for other in by_guarantee if other in (INTEGRITY, WRITE_ORDER)]
+            combination = next((other for other in by_guarantee if name in other.split("+")), None)
             if broken:
                 yield build_part_verdict(name, "invalid", summary=f"Follows from the violation of {', '.join(broken)}.")
+            elif combination:
+                others = " and ".join(other for other in combination.split("+") if other != name)
+                summary = f"Violated in combination with {others}; no violation of it alone was found."
+                yield build_part_verdict(name, "invalid", summary=summary)
             else:
                 yield build_part_verdict(name, "valid", summary=f"It held; judged by {self.rules.definition}.")
 

@@ -23,7 +23,7 @@ from splitbrain.harness.base import plugin_files
 from splitbrain.harness.base.words import format_number
 from splitbrain.harness.verdicts.anomalies import count_anomalies
 from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import FAILED, Anomaly, Verdict, flatten_verdicts
+from splitbrain.harness.verdicts.verdict import FAILED, INTERRUPTED_CODE, Anomaly, Verdict, flatten_verdicts
 from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.guarantees import list_guarantee_rows
@@ -77,10 +77,14 @@ def render_junit(result: Result, story: Story | None = None) -> bytes:
 
 
 def _list_leaf_verdicts(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
-    """Replace a composed verdict with its parts. Keep it too if no part has the same answer."""
+    """Replace a composed verdict with its parts. Keep it too if no part has the same answer.
+
+    The parts of a valid advisory verdict are measurements, such as staleness during each fault, and not test cases.
+    """
     flattened = []
     for verdict in verdicts:
-        parts = _list_leaf_verdicts(verdict.parts)
+        is_measurement = verdict.role == "advisory" and verdict.answer == "valid"
+        parts = [] if is_measurement else _list_leaf_verdicts(verdict.parts)
         flattened += parts
         if verdict.answer not in [part.answer for part in parts]:
             flattened.append(verdict)
@@ -108,7 +112,7 @@ def _add_case(suite: ElementTree.Element, result: Result, name: str) -> ElementT
 
 
 def _add_run_case(suite: ElementTree.Element, result: Result, verdicts: Sequence[Verdict]) -> None:
-    """Add the case for the run itself. It is an error if the run failed or tested nothing."""
+    """Add the case for the run itself. It is an error if the run failed, tested nothing or was interrupted."""
     case = _add_case(suite, result, "run")
     case.set("time", _format_seconds(result))
     is_decided = result.outcome in ("valid", "violation")
@@ -117,6 +121,8 @@ def _add_run_case(suite: ElementTree.Element, result: Result, verdicts: Sequence
     if result.outcome in FAILED or not (is_decided or has_inconclusive_checker):
         error = ElementTree.SubElement(case, "error", type=result.outcome, message=sanitize(result.headline))
         error.text = sanitize(result.reason or result.headline, limit=4000)
+    elif result.exit_code == INTERRUPTED_CODE:
+        ElementTree.SubElement(case, "error", type="interrupted", message="The run was interrupted.")
     output = ElementTree.SubElement(case, "system-out")
     output.text = "\n".join(sanitize(line, PARAGRAPH_LIMIT) for line in _describe_run(result) if line)
 

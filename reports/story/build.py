@@ -407,6 +407,8 @@ def _make_headline_without_finding(result: Result) -> str:
     headline = _HEADLINES_WITHOUT_FINDING.get(result.outcome) or sanitize(result.headline, TITLE_LIMIT)
     if result.outcome != "valid":
         return headline
+    if result.interrupted:
+        return f"{headline}, but the run was interrupted"
     if result.plan and not result.faults:
         return f"{headline}, but no fault was injected"
     caveats = dict.fromkeys(sanitize(gap.caveat, limit=100) for gap in result.gaps if gap.caveat)

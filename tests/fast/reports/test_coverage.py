@@ -131,3 +131,10 @@ def test_a_run_that_was_interrupted_is_not_told_to_change_its_plan() -> None:
     result = replace(RESULT, outcome="untested", claims=(claim,))
     assert "Raise --time-limit." in render_terminal(result, width=100)
     assert "change Let the run finish." in render_terminal(replace(result, interrupted=True), width=100)
+
+
+def test_an_interrupted_run_without_a_violation_does_not_look_like_a_pass() -> None:
+    interrupted = replace(RESULT, interrupted=True)
+    assert "but the run was interrupted" in render_terminal(interrupted, width=100)
+    assert b'<error type="interrupted"' in render_junit(interrupted)
+    assert b"<error" not in render_junit(RESULT)

@@ -65,8 +65,8 @@ def test_a_run_with_all_its_evidence_says_how_strong_it_is():
         "1 fault took effect; 3 operations ran during faults.",
         "No change of leader was seen.",
         "All 3 nodes answered.",
-        "2 reads followed the session's write on another node.",
-        "2 reads followed the session's read on another node.",
+        "Checked 2 reads after a write on another node.",
+        "Checked 2 reads after a read on another node.",
         "The cluster was healthy at the end.",
         "No server exited unasked.",
     ]

@@ -120,6 +120,8 @@ def test_guarantees_that_only_fail_together_are_named_together():
         "monotonic-writes": "invalid",
         "monotonic-reads+monotonic-writes": "invalid",
     }
+    summaries = {part.checker: part.summary for part in verdict.parts}
+    assert summaries["monotonic-reads"].startswith("Violated in combination with monotonic-writes;")
     anomaly = only_anomaly(Sessions(), story)
     assert anomaly.ops == (first, *reads)
     assert anomaly.sentence == (
