@@ -204,6 +204,8 @@ def judged(request: pytest.FixtureRequest) -> FinishedRun:
     from splitbrain.harness.runs.resolve import select
     from splitbrain.harness.testing.plans import allow_if_file, run_plan
 
+    if not hasattr(request.function, MARK):
+        pytest.fail("The fixture `judged` needs @simulate on the test.", pytrace=False)
     simulation: SimulateArguments = getattr(request.function, MARK)
     fields = {**simulation.fields, "seed": request.param}
     processor_limit.error_output = request.config.stash[TERMINAL]
