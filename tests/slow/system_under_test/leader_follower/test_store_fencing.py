@@ -52,9 +52,11 @@ def test_the_next_operation_avoids_a_redirect_loop():
     assert [node for node, _ in requests] == ["n1", "n3", "n1", "n2"]
 
 
-def test_with_the_planted_bug_a_client_follows_a_redirect_loop_until_it_times_out():
+def test_with_the_planted_bug_a_client_follows_a_redirect_loop_until_it_times_out(monkeypatch):
+    # The loop is never idle, so its clock advances by only a microsecond per turn.
+    monkeypatch.setattr("splitbrain.system_under_test.leader_follower.client.READ_SLACK_S", 0.0)
     redirects = {"n1": refused("not-leader", "n3"), "n3": refused("not-leader", "n1"), "n2": OK}
-    (op,), requests = run_client(redirects, "read", None, options={"bug": "stale-hints"})
+    (op,), requests = run_client(redirects, "read", None, options={"bug": "stale-hints", "wait_ms": 5})
     assert op.error.startswith("timeout")
     assert len(requests) > 10
     assert {node for node, _ in requests} == {"n1", "n3"}
