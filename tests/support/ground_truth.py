@@ -279,7 +279,7 @@ def _compare_rows(text: str, truth: Truth) -> None:
         if reads:
             assert f"{guarantee} {len(reads):,} violation" in text
         elif truth.hops[guarantee]:
-            assert f"{guarantee} {truth.hops[guarantee]:,} read" in text
+            assert f"{guarantee} Checked {truth.hops[guarantee]:,} read" in text
         else:
             assert f"{guarantee} Not tested." in text
 
