@@ -9,9 +9,11 @@ cleaning it ends any run there.
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 from pkgutil import resolve_name
 
 from splitbrain.harness.base.errors import UsageError
@@ -34,7 +36,7 @@ def build_parser() -> Parser:
         help="where to clean up: this machine and its Docker engine (docker), this machine only (local, running),"
         " or remote machines (ssh) (default: docker)",
     )
-    parser.add_argument("--run", help="remove only what belongs to this run")
+    parser.add_argument("--run", type=_parse_run_id, help="remove only what belongs to this run: its ID or directory")
     parser.add_argument("--everything", action="store_true", help="also remove what belongs to live runs")
     parser.add_argument("--images", action="store_true", help="also remove the images that were built")
     remote = {name: kind for name, kind in kinds.items() if kind.is_remote}
@@ -50,6 +52,11 @@ def build_parser() -> Parser:
         "--everything", reason="remote machines are always cleaned completely", when=lambda args: args.on in remote
     )
     return parser
+
+
+def _parse_run_id(text: str) -> str:
+    """A run's directory is named after its ID, and `latest` is a link to it."""
+    return Path(os.path.realpath(text)).name or text
 
 
 def main(argv: Sequence[str]) -> int:
@@ -74,6 +81,8 @@ def main(argv: Sequence[str]) -> int:
         return 0
     if removed or request.skipped:
         sys.stdout.write(f"{removed} removed.\n")
+    elif args.run:
+        sys.stdout.write(f"Nothing was left behind under the run ID {args.run!r}.\n")
     else:
         sys.stdout.write("Nothing was left behind.\n")
     return 0

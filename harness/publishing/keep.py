@@ -184,6 +184,6 @@ def write_reports(run: Run, result: Result) -> Story:
 
     story, page = render_run(run, result)
     run.write("story.json", story.to_json())
-    run.write(run.report_path.name, page)
     run.write("junit.xml", render_junit(result, story))
+    run.write(run.report_path.name, page)  # last: it is the largest, and shows that the others were written
     return story

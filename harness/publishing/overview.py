@@ -12,9 +12,10 @@ from splitbrain.harness.archive.marks import KNOWN, KnownFinding, add_mark, read
 from splitbrain.harness.archive.pruning import Retention
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.archive.triage import Triage, triage
-from splitbrain.harness.base.errors import SplitbrainError, UsageError, suggest_name
+from splitbrain.harness.base.errors import SplitbrainError, StoreError, UsageError, suggest_name
 
 PAGE: Final = "index.html"
+TITLE_END: Final = "· splitbrain</title>".encode()
 NIGHTS: Final = "nights"
 QUICK_INDEX_BYTES: Final = 200_000
 """The page of an index up to this size is written in a few hundredths of a second."""
@@ -40,6 +41,9 @@ def write_overview(store: Path, known: Path | None = None) -> Triage:
     """
     from splitbrain.reports.html.index_page import render_index
 
+    existing = Run(store).read_optional(PAGE)
+    if existing and TITLE_END not in existing:
+        raise StoreError(f"{store / PAGE} was not written by splitbrain: move it, or choose another --store.")
     triaged = triage_store(store, known)
     Run(store).write(PAGE, render_index(triaged, store=str(store), summary=find_summary(store)))
     return triaged

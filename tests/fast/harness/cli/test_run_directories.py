@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.archive.store import Run, create_run
-from splitbrain.harness.cli import main
+from splitbrain.harness.base.errors import StoreError
+from splitbrain.harness.cli import cleanup, main
 from splitbrain.harness.plan import Plan
 
 LOST = """{"splitbrain":1,"model":"cas-register","workload":"register"}
@@ -100,3 +101,36 @@ def test_a_report_does_not_read_logs_through_a_linked_folder(run: Run, tmp_path:
     (run.path / "nodes").symlink_to(tmp_path / "private")
     assert main(["show", str(run.path), "--format", "files"]) == 0
     assert run.report_path.read_bytes() == original
+
+
+SHORT_RUN = ["run", "--nodes", "3", "--nemesis", "none", "--time-limit", "0.5", "--quiet-period", "0.2", "--seed", "1"]
+
+
+@pytest.mark.parametrize("name", ["verdict.json", "junit.xml", "report.html"])
+def test_a_valid_run_does_not_pass_without_its_reports(name, tmp_path, monkeypatch, capsys):
+    write = Run.write
+
+    def write_all_but_one(run, file, content):
+        if file == name:
+            raise StoreError("No space left on device.")
+        return write(run, file, content)
+
+    monkeypatch.setattr(Run, "write", write_all_but_one)
+    assert main([*SHORT_RUN, "--store", str(tmp_path)]) == 255
+    assert "its reports are missing" in capsys.readouterr().err
+    monkeypatch.setattr(Run, "write", write)
+    assert main(["check", str(tmp_path / "latest")]) == 0
+    assert (tmp_path / "latest" / name).is_file()
+
+
+def test_a_run_keeps_an_index_page_that_is_not_ours(tmp_path, capsys):
+    (tmp_path / "index.html").write_text("mine")
+    assert main([*SHORT_RUN, "--store", str(tmp_path)]) == 0
+    assert (tmp_path / "index.html").read_text() == "mine"
+    assert "was not written by splitbrain" in capsys.readouterr().err
+
+
+def test_cleanup_takes_the_id_of_a_run_from_its_directory(tmp_path):
+    (tmp_path / "latest").symlink_to("some-id")
+    for text in ("some-id", f"{tmp_path}/some-id/", f"{tmp_path}/latest"):
+        assert cleanup.build_parser().parse_args(["--run", text]).run == "some-id"

@@ -47,7 +47,7 @@ def test_leftovers_of_a_killed_harness_are_removed(
     assert main(["cleanup", "--on", "local"]) == 0
     printed = re.sub(r"/\S*/splitbrain-([\w-]+)-[0-9a-f]{8}", r"\1", capsys.readouterr().out)
     assert printed.splitlines() == [
-        "Nothing was left behind.",
+        "Nothing was left behind under the run ID 'run-8'.",
         "folder run-7, of the run run-7",
         "1 removed.",
         "folder work",
