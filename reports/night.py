@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
@@ -66,6 +67,12 @@ class NightCombination:
         return [record for record in self.records if record.outcome in FAILED or record.failed_runs]
 
     @property
+    def untested(self) -> list[str]:
+        """The requested guarantees that none of the decided runs tested."""
+        by_run = [set(record.untested) for record in self.records if record.decided]
+        return sorted(set.intersection(*by_run)) if by_run else []
+
+    @property
     def state(self) -> str:
         """The state of the most urgent finding; "valid" without one."""
         return min((finding.state for finding in self.findings), key=STATES.index, default="valid")
@@ -128,6 +135,9 @@ class NightSummary:
             text += f" {format_count(failing, 'combination')} had a violation."
         elif runs:
             text += " No run had a violation."
+        untested = Counter(name for combination in combinations for name in combination.untested)
+        for name, count in untested.items():
+            text += f" {format_count(count, 'combination')} did not test {sanitize(name)}."
         caveats = [sanitize(record.caveat) for record in self.records if record.caveat]
         if len(caveats) == 1:
             text += f" A hunt {caveats[0]}."

@@ -243,7 +243,12 @@ class _SessionJudge:
             why = findings.why_inconclusive or _describe_ambiguous_reads(trace)
             reason = f"judged by {self.rules.definition}, {why}"
             return self._verdict("unknown", "Not every read could be judged.", reason=reason)
-        return self._verdict("valid", self._describe_valid(findings.obliged), certificate=certificate)
+        summary = self._describe_valid(findings.obliged)
+        caveat = ""
+        if RYW not in self.rules and MR not in self.rules:  # only these two oblige a read to see a write
+            summary += " Add monotonic-reads to check the order in which other sessions see the writes."
+            caveat = "no reads were checked"
+        return self._verdict("valid", summary, certificate=certificate, caveat=caveat)
 
     def _decide(self) -> tuple[Findings, dict[str, Any]]:
         return judge(self.trace, self.rules, self.spent)

@@ -99,6 +99,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         headline: The result in one sentence.
         reason: Why the run proves nothing, if so.
         caveat: What a hunt without a finding left out: "tried 4 of 33 episodes"; else "".
+        untested: The guarantees that the plan names and that the run did not test, although it tested others.
         findings: The kinds of anomaly, the most serious first.
         symptoms: The names of further kinds of anomaly, which follow from the findings.
         runs: How many runs this stands for.
@@ -125,6 +126,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     headline: str = ""
     reason: str = ""
     caveat: str = ""
+    untested: tuple[str, ...] = ()
     findings: tuple[RecordedAnomaly, ...] = ()
     symptoms: tuple[str, ...] = ()
     seed: int | None = None

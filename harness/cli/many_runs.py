@@ -26,6 +26,7 @@ from splitbrain.harness.campaigns.tally import (
 )
 from splitbrain.harness.interfaces.arguments import print_json
 from splitbrain.harness.publishing.records import read_story
+from splitbrain.reports.story.guarantees import select_untested
 
 STATES: Final = {
     AS_EXPECTED_CODE: "as expected",
@@ -75,6 +76,8 @@ class ManyRuns:
         run = result.run
         assert run is not None, "a night keeps every run"
         self.made.append(run)
+        story = read_story(run)
+        untested = select_untested(case.plan.guarantees, story.guarantees) if story else ()
         if self._args.json:
             self._rows.append(
                 {
@@ -82,6 +85,7 @@ class ManyRuns:
                     "seed": case.plan.seed,
                     "outcome": result.outcome,
                     "reason": result.reason,
+                    "untested": untested,
                     "run": str(run.path),
                 }
             )
@@ -90,10 +94,12 @@ class ManyRuns:
             self._last_configuration = case.configuration
             _print(f"{case.name} ({_describe_expectation(case)})")
         _print(f"seed {case.plan.seed:<8} {result.outcome:<14} {run.path}")
-        if result.outcome == "violation" and (story := read_story(run)):
+        if result.outcome == "violation" and story:
             _print(f"{'':14}{story.headline}{_describe_allowance(case, result)}")
         if result.reason:
             _print(f"{'':14}{result.reason}")
+        elif untested:
+            _print(f"{'':14}Not tested: {', '.join(untested)}")
 
     def _print_totals(self, result: CampaignResult) -> None:
         total = result.total

@@ -135,7 +135,7 @@ def decide_outcome(verdicts: Sequence[Verdict], why_untested: str = "", untested
     if not confirmed:
         reason = "The checkers that ran only measure."
         return Decision(outcome="untested", clause="No guarantee was checked", reason=reason)
-    tested = [name for name in confirmed if name not in untested]
+    tested = [name for verdict in verdicts for name in _list_confirmed_guarantees(verdict, untested)]
     return Decision(outcome="valid", clause=f"{_format_guarantees(tested or confirmed)} held")
 
 
@@ -165,10 +165,11 @@ def are_all_allowed(result: Result) -> bool:
     return bool(result.findings) and all(finding.promised is False for finding in result.findings)
 
 
-def _list_confirmed_guarantees(verdict: Verdict) -> list[str]:
+def _list_confirmed_guarantees(verdict: Verdict, untested: Collection[str] = ()) -> list[str]:
     if verdict.answer != "valid" or verdict.role not in ("guarantee", "advisory") or not verdict.guarantees:
         return []
-    return [verdict.title] if verdict.title else list(verdict.guarantees)
+    tested = [name for name in verdict.guarantees if name not in untested]
+    return [verdict.title] if verdict.title and len(tested) == len(verdict.guarantees) else tested
 
 
 # ── the other fields of a result ─────────────────────────────────────────────────────────────────────────────────────

@@ -43,7 +43,7 @@ def check_guarantee_names(flag: str, names: Sequence[str]) -> None:
     checkers = registry.names("checkers")
     for name in names:
         if name not in checkers and not is_isolation_level(name):
-            known = [*checkers, *(level.name for level in LEVELS)]
+            known = [*checkers, *(level.name for level in LEVELS if level.name not in checkers)]
             raise PlanError(f"{flag}: there is no guarantee {name!r}.{suggest_name(name, known)}")
     if len(set(filter(is_isolation_level, names))) > 1:
         raise PlanError(f"{flag} names several isolation levels: keep the strongest.")

@@ -28,6 +28,7 @@ from splitbrain.harness.publishing.stories import complete_result
 from splitbrain.harness.runs.resolve import find_system, select
 from splitbrain.harness.verdicts.anomalies import list_anomalies, merge_symptoms
 from splitbrain.harness.verdicts.result import Result
+from splitbrain.reports.story.guarantees import select_untested
 
 if TYPE_CHECKING:
     from splitbrain.reports.story import Story
@@ -94,6 +95,7 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
         outcome=result.outcome,
         headline=story.headline,
         reason=why_undecided,
+        untested=() if why_undecided else select_untested(plan.guarantees, story.guarantees),
         findings=tuple(_list_findings(result)),
         symptoms=tuple(symptom.kind.name for symptom in result.symptoms),
         seed=plan.seed,

@@ -26,7 +26,7 @@ from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import FAILED, INTERRUPTED_CODE, Anomaly, Verdict, flatten_verdicts
 from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.story import Story
-from splitbrain.reports.story.guarantees import list_guarantee_rows
+from splitbrain.reports.story.guarantees import find_gap, list_guarantee_rows
 from splitbrain.reports.summary import (
     describe_outcomes,
     format_fault_counts,
@@ -158,6 +158,8 @@ def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdi
     else:
         if result.outcome in FAILED:
             ElementTree.SubElement(case, "skipped", message="the run failed, so this checker saw only a part of it")
+        elif gap := find_gap(verdict.guarantees, result):
+            ElementTree.SubElement(case, "skipped", message=sanitize(f"Not tested. {gap.detail}"))
         if summary:
             ElementTree.SubElement(case, "system-out").text = summary
 

@@ -104,10 +104,10 @@ def render_gitlab_annotations(summary: NightSummary) -> bytes:
 def render_night_junit(summary: NightSummary) -> bytes:
     """Render one case for each gap, and one for each configuration and fault.
 
-    Known findings are skipped cases, so that a server shows only what needs a look as failed.
+    Known findings and untested guarantees are skipped cases, so that a server shows only what needs a look as failed.
     """
     combinations = summary.combinations()
-    tests = len(combinations) + len(summary.gaps)
+    tests = len(summary.gaps) + sum(1 + len(combination.untested) for combination in combinations)
     suite = ElementTree.Element("testsuite", name=f"splitbrain {summary.night}", tests=str(tests))
     for gap in summary.gaps:
         case = ElementTree.SubElement(suite, "testcase", classname="not shown", name=sanitize(gap.subject))
@@ -115,6 +115,10 @@ def render_night_junit(summary: NightSummary) -> bytes:
         error.text = sanitize(gap.detail, DETAIL_MAX)
     for combination in combinations:
         _add_case(suite, combination)
+        for guarantee in combination.untested:
+            name = sanitize(f"{combination.fault}: {guarantee}")
+            case = ElementTree.SubElement(suite, "testcase", classname=sanitize(combination.configuration), name=name)
+            ElementTree.SubElement(case, "skipped", message="Not tested. The report of each run says why.")
     add_outcome_counts(suite)
     return serialize_suite(suite, root_attributes={})
 

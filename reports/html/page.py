@@ -18,6 +18,7 @@ from splitbrain.harness.base.words import format_count, format_number
 from splitbrain.harness.history import History
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.verdicts.anomalies import NumberedAnomaly, list_anomalies, sort_worst_first
+from splitbrain.harness.verdicts.guarantees import OF_SESSIONS, list_implied
 from splitbrain.harness.verdicts.result import FaultEvidence, Gap, Result
 from splitbrain.harness.verdicts.states import LevelState, choose_lattice, find_level_states
 from splitbrain.harness.verdicts.verdict import Anomaly, Outcome, Verdict
@@ -420,7 +421,8 @@ def _describe_levels(verdicts: Sequence[Verdict], gaps: Sequence[Gap]) -> dict[s
         return None
     states = find_level_states(verdicts)
     for gap in gaps:
-        held = [name for name in gap.guarantees if name in states and states[name].state == "held"]
+        untested = [name for name in OF_SESSIONS if not set(gap.guarantees).isdisjoint(list_implied(name))]
+        held = [name for name in untested if name in states and states[name].state == "held"]
         states |= dict.fromkeys(held, LevelState("unknown", "not tested"))
     rows = []
     for level in levels:

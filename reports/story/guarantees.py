@@ -9,7 +9,7 @@ A row is valid only if its checker found nothing, and the run has the evidence t
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
 from splitbrain.harness.verdicts.anomalies import describe_count_limit, sort_worst_first
@@ -22,7 +22,7 @@ from splitbrain.harness.verdicts.guarantees import (
     is_isolation_level,
     level_of,
 )
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.result import Gap, Result
 from splitbrain.harness.verdicts.verdict import FAILED, Verdict
 from splitbrain.reports.story.structure import GuaranteeRow, RowOutcome
 from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, sanitize
@@ -43,6 +43,16 @@ def list_guarantee_rows(result: Result) -> tuple[GuaranteeRow, ...]:
         rows.append(_build_row(name, deciding[0] if deciding else None, result))
     rows += [_build_row(name, None, result) for name in result.unchecked if name not in verdicts]
     return tuple(rows)
+
+
+def select_untested(names: Collection[str], rows: Iterable[GuaranteeRow]) -> tuple[str, ...]:
+    """Return the guarantees among `names` whose row says that they were not tested."""
+    return tuple(row.guarantee for row in rows if row.outcome == "untested" and row.guarantee in names)
+
+
+def find_gap(guarantees: Collection[str], result: Result) -> Gap | None:
+    """Return the first gap in the evidence that leaves one of these guarantees untested."""
+    return next((gap for gap in result.gaps if any(name in guarantees for name in gap.guarantees)), None)
 
 
 def _list_requested(result: Result) -> list[str]:
@@ -119,9 +129,8 @@ def _explain(name: str, verdict: Verdict, result: Result) -> tuple[RowOutcome, s
     if answer == "unknown":
         return "inconclusive", verdict.reason or verdict.summary
 
-    for gap in result.gaps:
-        if name in gap.guarantees:
-            return "untested", f"Not tested. {gap.detail}"
+    if gap := find_gap([name, *verdict.guarantees] if name == verdict.checker else [name], result):
+        return "untested", f"Not tested. {gap.detail}"
     if result.outcome in FAILED:
         return "untested", "Not tested: the run failed."
     if result.outcome == "untested" or any(not gap.is_tolerated for gap in result.gaps):

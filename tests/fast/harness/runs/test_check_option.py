@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from xml.etree import ElementTree
 
 import pytest
 
@@ -116,3 +117,19 @@ def test_a_promise_that_is_not_checked_gets_a_row(tmp_path, capsys):
 def test_the_session_workload_finds_lost_writes_that_later_writes_would_hide(tmp_path, capsys):
     options = "--check durability,monotonic-writes --replication async --nemesis partition --target leader"
     assert run_for_outcomes(f"{options} --time-limit 10 --rate 60", tmp_path, capsys)["durability"] == "violation"
+
+
+SHORT = "run --nodes 3 --nemesis none --time-limit 0.5 --quiet-period 0.2 --seed 1"
+
+
+@pytest.mark.parametrize("name", ["pram", "sessions", "causal-convergent"])
+def test_no_report_passes_the_parts_of_an_untested_guarantee(name, tmp_path, capsys):
+    main([*f"{SHORT} --check linearizability,{name} --read leader --json".split(), "--store", str(tmp_path)])
+    assert json.loads(capsys.readouterr().out)["headline"].startswith("Linearizability held")
+    skipped = ElementTree.parse(tmp_path / "latest/junit.xml").findall(".//testcase[skipped]")
+    assert {case.get("name") for case in skipped} >= {name, "read-your-writes", "monotonic-reads"}
+
+
+def test_guarantees_about_writes_alone_say_that_no_read_was_checked(tmp_path, capsys):
+    main([*f"{SHORT} --check monotonic-writes,writes-follow-reads --json".split(), "--store", str(tmp_path)])
+    assert "No reads were checked." in json.loads(capsys.readouterr().out)["headline"]
