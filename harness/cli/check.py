@@ -186,7 +186,9 @@ def check(path: str | Path, *, model: str | None = None) -> Result:
 
 def _apply_check(parser: Parser, args: argparse.Namespace) -> None:
     """Express --check by --level and --checkers: a guarantee is a level, or has a checker of its name."""
-    if args.check and (args.level or args.checkers):
+    if not args.check:
+        return
+    if args.level or args.checkers:
         parser.error("--check chooses the level and the checkers: leave out --level and --checkers")
     suites.check_guarantee_names("--check", [part for name in args.check for part in name.split("+")])
     levels = [name for name in args.check if is_isolation_level(name)]
@@ -194,7 +196,7 @@ def _apply_check(parser: Parser, args: argparse.Namespace) -> None:
         parser.error("--check takes an isolation level only by itself")
     if levels:
         args.level = levels[0]
-    elif args.check:
+    else:
         args.checkers = args.check
 
 
