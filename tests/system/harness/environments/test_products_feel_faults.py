@@ -146,6 +146,7 @@ def test_every_process_has_the_clock_that_was_set_those_started_later_included(b
     assert state_of(beating, "n2")["wall"] - time.time() == pytest.approx(0, abs=5)
     beating.do(beating.processes.kill("n1"))
     beating.do(beating.processes.start("n1"))
+    assert eventually(lambda: all(state_of(beating, "n1", process) for process in PROCESSES))
     assert eventually(lambda: abs(state_of(beating, "n1", "peer")["wall"] - time.time() - 3_600) < 5)
     beating.do(clocks.set_offset_ns("n1", 0))
     for process in PROCESSES:
