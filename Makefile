@@ -32,9 +32,11 @@ PYTEST := env PYTHONHASHSEED=0 $(BIN)/python -m pytest --no-fold-skipped
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 .PHONY: help setup demo lint format type bench torture docs reference pictures dist lock clean develop
-.PHONY: test test-all test-slow test-system test-real-time slow-beside-system
+.PHONY: test test-all test-slow test-system test-real-time test-simulations
+.PHONY: slow-beside-system simulations-beside-real-time
 
-# Targets run one after another, even with -j. The only exception is `slow-beside-system`.
+# Targets run one after another, even with -j. The exceptions are those that IN_PARALLEL starts.
+IN_PARALLEL = --no-print-directory --jobs 2 $(if $(filter output-sync,$(.FEATURES)),--output-sync) SIDE_BY_SIDE=1
 ifndef SIDE_BY_SIDE
 .NOTPARALLEL:
 endif
@@ -56,7 +58,7 @@ test: $(VENV)/.testing ## the fast tests and the doctests, on all cores: about t
 	$(PYTEST) -o testpaths=tests/fast -n auto --dist worksteal $(ARGS)
 
 # make runs a target only once, so `make test test-all` repeats no test.
-test-all: test lint type slow-beside-system test-real-time ## the fast tests, and the next five targets: about 35 minutes on two cores
+test-all: test lint type slow-beside-system simulations-beside-real-time ## the fast tests, and the next five targets: about 35 minutes on two cores
 
 lint: develop ## ruff: rules and layout; import-linter: who may import whom
 	$(BIN)/ruff check .
@@ -67,7 +69,7 @@ type: develop ## mypy --strict over the five packages
 	$(BIN)/mypy
 
 test-slow: develop ## tests with processes, sockets or many cases
-	nice $(PYTEST) -o testpaths=tests/slow -m "not real_time" -n auto --dist worksteal $(ARGS)
+	nice $(PYTEST) -o testpaths=tests/slow -m "not real_time" -n auto --dist worksteal $(LEFT_FOR_LATER) $(ARGS)
 
 # The tests of a file share a cluster, and two clusters at a time are enough for two cores. The browser comes after them.
 test-system: develop ## tests with containers or a browser; skipped by name where there are none
@@ -80,8 +82,15 @@ test-real-time: develop ## the slow and system tests that depend on real time, o
 # System tests mostly wait, so the slow tests use the processor meanwhile, at a low priority.
 slow-beside-system: develop
 	@echo "The slow tests and the system tests run side by side; each prints its results when it is done."
-	@$(MAKE) --no-print-directory --jobs 2 $(if $(filter output-sync,$(.FEATURES)),--output-sync) \
-		SIDE_BY_SIDE=1 test-slow test-system
+	@$(MAKE) $(IN_PARALLEL) test-slow test-system LEFT_FOR_LATER="$(addprefix --ignore=,$(SIMULATIONS))"
+
+# Real-time tests mostly wait too, but need a core at once. So only one process runs beside them, at the lowest priority.
+SIMULATIONS := tests/slow/system_under_test/leader_follower tests/slow/workloads
+simulations-beside-real-time: develop
+	@$(MAKE) $(IN_PARALLEL) test-simulations test-real-time
+
+test-simulations: develop
+	nice -n 19 $(PYTEST) -o testpaths="$(SIMULATIONS)" -m "not real_time" $(ARGS)
 
 format: develop ## format the code, and fix what ruff can fix
 	$(BIN)/ruff format .

@@ -25,7 +25,7 @@ def make(*words: str) -> str:
 
 def test_help_names_every_target_that_people_use() -> None:
     shown = set(re.findall(r"^make ([a-z-]+)", make("help"), re.MULTILINE))
-    assert shown == TARGETS - {"develop", "slow-beside-system"}
+    assert shown == TARGETS - {"develop", "slow-beside-system", "simulations-beside-real-time", "test-simulations"}
 
 
 def test_every_target_is_phony() -> None:
@@ -38,6 +38,7 @@ def test_the_gate_runs_every_test_once(tmp_path: Path) -> None:
     tests = {
         "fast": ["plain"],
         "slow": ["plain", "real_time"],
+        "slow/workloads": ["plain", "real_time"],
         "system": ["plain", "real_time", "browser", "browser_and_real_time"],
     }
     expected = []
@@ -46,9 +47,9 @@ def test_the_gate_runs_every_test_once(tmp_path: Path) -> None:
         for name in names:
             source += "".join(f"@pytest.mark.{mark}\n" for mark in name.split("_and_"))
             source += f"def test_{name}(): pass\n"
-            expected.append(f"tests/{tier}/test_{tier}.py::test_{name}")
+            expected.append(f"tests/{tier}/test_{Path(tier).name}.py::test_{name}")
         (tmp_path / "tests" / tier).mkdir(parents=True)
-        (tmp_path / "tests" / tier / f"test_{tier}.py").write_text(source)
+        (tmp_path / "tests" / tier / f"test_{Path(tier).name}.py").write_text(source)
 
     in_container = make("--dry-run", "test")
     on_host = make("--dry-run", "--assume-old=test", "test-all")
