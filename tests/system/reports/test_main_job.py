@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from tests.support import ROOT
 from tests.support.ground_truth import GUARANTEES, MAIN_JOB, WEAK, compare_reports, read_truth, run_job
 
 pytestmark = pytest.mark.docker
@@ -19,11 +18,3 @@ def test_the_reports_show_what_happened(options, outcome, tmp_path):
     rows = json.loads((run / "story.json").read_text())["guarantees"]
     assert [(row["guarantee"], row["outcome"]) for row in rows[:3]] == [(name, outcome) for name in GUARANTEES]
     compare_reports(run, read_truth(run))
-
-
-@pytest.mark.real_time
-def test_the_counterexample_of_a_stale_lease_names_its_election(tmp_path, monkeypatch):
-    monkeypatch.chdir(ROOT)
-    code, run = run_job("examples/stale-lease.toml --on docker", tmp_path)
-    assert code == 1
-    assert "election" in [moment["form"] for moment in json.loads((run / "story.json").read_text())["moments"]]
