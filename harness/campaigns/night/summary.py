@@ -97,7 +97,7 @@ def _print_summary(summary: NightSummary) -> None:
     for finding in summary.triage.findings:
         sys.stdout.write(f"  {finding.word:<10} {sanitize(finding.headline)}: {format_frequency(finding)}\n")
         sys.stdout.write(f"             {describe_place(finding)}\n")
-        if finding.state == "untested" and finding.why:
+        if finding.state in ("untested", "known") and finding.why:
             sys.stdout.write(f"             why: {sanitize(finding.why)}\n")
 
 

@@ -1,15 +1,16 @@
-"""Summaries of many runs name each requested guarantee that was not tested."""
+"""A summary of many runs does not pass over a requested guarantee that was untested or violated."""
 
 import pytest
 
 from splitbrain.harness.cli import main
+from tests.support import ROOT
 from tests.support.ground_truth import GUARANTEES
 
 RUNS = "run --nodes 3 --nemesis none --time-limit 0.5 --quiet-period 0.2 --seed 1 --runs 2 --jobs 1"
 
 
 @pytest.mark.parametrize(("read", "is_untested"), [("leader", True), ("auto", False)])
-def test_every_format_names_them(read, is_untested, tmp_path, capsys):
+def test_every_format_names_the_untested_guarantees(read, is_untested, tmp_path, capsys):
     job = str(tmp_path / "job")
     assert main([*RUNS.split(), "--check", ",".join(GUARANTEES), "--read", read, "--store", job]) == 0
     assert ("Not tested: read-your-writes, monotonic-reads" in capsys.readouterr().out) is is_untested
@@ -19,3 +20,18 @@ def test_every_format_names_them(read, is_untested, tmp_path, capsys):
     for text in (capsys.readouterr().out, (nights / "latest.md").read_text(), (nights / "latest.html").read_text()):
         assert ("did not test monotonic" in text) is is_untested
     assert (nights / "latest.xml").read_text().count("<skipped") == (2 if is_untested else 0)
+
+
+@pytest.mark.parametrize(
+    ("plan", "code", "text"),
+    [
+        ([str(ROOT / "examples/partitions-and-clock-skew.toml")], 1, "New: "),
+        (["--check", ",".join(GUARANTEES)], 0, "why: "),
+    ],
+)
+def test_a_violation_fails_the_plan_for_ci_or_the_summary_says_why_not(plan, code, text, tmp_path, capsys):
+    weak = "--on sim --nodes 3 --read follower --nemesis none --time-limit 1 --seed 1"
+    assert main(["run", *plan, *weak.split(), "--store", str(tmp_path / "job")]) == 1
+    capsys.readouterr()
+    assert main(["runs", "summary", str(tmp_path / "job"), "--store", str(tmp_path / "all")]) == code
+    assert text in capsys.readouterr().out
