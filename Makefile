@@ -58,7 +58,7 @@ test: $(VENV)/.testing ## the fast tests and the doctests, on all cores: about t
 	$(PYTEST) -o testpaths=tests/fast -n auto --dist worksteal $(ARGS)
 
 # make runs a target only once, so `make test test-all` repeats no test.
-test-all: test lint type slow-beside-system simulations-beside-real-time ## the fast tests, and the next five targets: about 35 minutes on two cores
+test-all: test lint type slow-beside-system simulations-beside-real-time ## the fast tests, and the next five targets: about 40 minutes on two cores
 
 lint: develop ## ruff: rules and layout; import-linter: who may import whom
 	$(BIN)/ruff check .

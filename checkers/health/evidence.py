@@ -354,6 +354,9 @@ def _need_service(run: RecordedRun) -> Iterator[Gap]:
         yield Gap(f"The cluster was unavailable for {down_s:.1f} {of_the_phase}.", advice)
     elif last_pause_s >= patience_s:
         yield Gap(last_outage, is_tolerated=True)
+    elif down_s > length_s / 2:  # a correct system may refuse to serve during faults, but then little was tested
+        detail = f"The cluster was unavailable for {down_s:.1f} {of_the_phase}. {_describe_operations(run)}"
+        yield Gap(detail, is_tolerated=True, caveat="the cluster was unavailable most of the time")
     yield from _find_outage_of_a_majority(run, end_ns)
 
 

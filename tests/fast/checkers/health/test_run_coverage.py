@@ -471,3 +471,12 @@ def test_an_outage_that_only_a_late_crash_point_excuses_is_reported():
     [gap] = weigh(story)["operations"].gaps
     assert gap.is_tolerated
     assert gap.detail.startswith("No operation succeeded in the last 20.")
+
+
+@pytest.mark.parametrize(("down_s", "caveats"), [(3, []), (8, ["the cluster was unavailable most of the time"])])
+def test_a_long_outage_that_does_not_fail_the_run_is_a_caveat(down_s, caveats):
+    story = covered_story()
+    add_writes(story, 2)
+    add_writes(story, down_s, end="fail")
+    add_writes(story, 2)
+    assert [gap.caveat for gap in weigh(story)["operations"].gaps] == caveats
