@@ -14,6 +14,7 @@ from tests.support.any_machine import pretend_docker_works
 from tests.support.ground_truth import GUARANTEES, MAIN_JOB
 
 THREE = f"--check {','.join(GUARANTEES)}"
+SHORT = "run --nodes 3 --nemesis none --time-limit 0.5 --quiet-period 0.2 --seed 1"
 CUSTOM = "--on running --addresses 127.0.0.1:1,127.0.0.1:2 --client redis://{host}:{port} --nemesis none"
 
 
@@ -97,8 +98,7 @@ def test_clock_is_the_old_name_of_clock_skew():
     ],
 )
 def test_a_row_is_valid_only_if_its_guarantee_was_tested(options, code, outcomes, tmp_path, capsys):
-    short = "--nodes 3 --nemesis none --time-limit 0.5 --quiet-period 0.2 --seed 1 --json"
-    assert main(["run", *f"{short} {options}".split(), "--store", str(tmp_path)]) == code
+    assert main([*f"{SHORT} --json {options}".split(), "--store", str(tmp_path)]) == code
     rows = [(row["guarantee"], row["outcome"]) for row in json.loads(capsys.readouterr().out)["story"]["guarantees"]]
     names = options.split()[1].split(",")
     assert rows[: len(names)] == list(zip(names, outcomes.split(), strict=True))
@@ -117,9 +117,6 @@ def test_a_promise_that_is_not_checked_gets_a_row(tmp_path, capsys):
 def test_the_session_workload_finds_lost_writes_that_later_writes_would_hide(tmp_path, capsys):
     options = "--check durability,monotonic-writes --replication async --nemesis partition --target leader"
     assert run_for_outcomes(f"{options} --time-limit 10 --rate 60", tmp_path, capsys)["durability"] == "violation"
-
-
-SHORT = "run --nodes 3 --nemesis none --time-limit 0.5 --quiet-period 0.2 --seed 1"
 
 
 @pytest.mark.parametrize("name", ["pram", "sessions", "causal-convergent"])

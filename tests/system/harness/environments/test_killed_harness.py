@@ -126,7 +126,7 @@ def kill_at(store: Path, after_s: float, environment: str, *words: str) -> int:
         return 0
     links = [entry.name for entry in ledger_entries(run.name) if entry.kind == "link"]
     clean_run(run.name, environment)
-    assert clean_run(run.name, environment).startswith("Nothing was left behind")
+    assert clean_run(run.name, environment) == f"Nothing was left behind under the run ID {run.name!r}.\n"
     assert traces(run.name) == [], f"killed after {after_s:.2f} s"
     assert ledger_entries(run.name) == []
     assert [link for link in links if Path("/sys/class/net", link).exists()] == []
