@@ -339,3 +339,12 @@ def tickets(tmp_path_factory: pytest.TempPathFactory) -> Path:
     subprocess.run([sys.executable, "-c", code, str(folder)], cwd=source, check=True, capture_output=True, timeout=300)
     shutil.copy(source / "tickets.py", folder / "tickets.py")
     return folder
+
+
+@pytest.fixture(autouse=True)
+def _forget_earlier_tests() -> None:
+    """Secrets and leftovers are registered for the whole process."""
+    from splitbrain.harness.base import redaction, shutdown
+
+    redaction.clear()
+    shutdown.leftovers.clear()

@@ -19,7 +19,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from splitbrain.harness.base import commands
-from splitbrain.harness.environments.ledger import list_mounts_below
+from splitbrain.harness.base.host_resources import list_mounts_below
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "any-language"
 SPLITBRAIN = [sys.executable, "-m", "splitbrain"]

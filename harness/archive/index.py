@@ -29,6 +29,7 @@ import msgspec
 from splitbrain.harness.archive.record import Record, day_of
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import StoreError
+from splitbrain.harness.base.redaction import redact_file
 
 INDEX: Final = "index.jsonl"
 RECORD: Final = "record.jsonl"
@@ -194,7 +195,7 @@ def _locked(store: Path) -> Iterator[IO[bytes]]:
 
 
 def _encode(records: Iterable[Record]) -> bytes:
-    return b"".join(record.to_line() for record in records)
+    return redact_file(b"".join(record.to_line() for record in records))
 
 
 def _decode(content: bytes) -> Iterator[Record]:

@@ -35,7 +35,7 @@ from splitbrain.harness.archive import trust
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import StoreError, UsageError
 from splitbrain.harness.base.output import escape_unencodable
-from splitbrain.harness.base.passwords import hide
+from splitbrain.harness.base.redaction import redact, redact_file
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.files import HISTORY, PACKED, pack
 from splitbrain.harness.plan import Plan
@@ -148,12 +148,18 @@ class Run:
         errors = re.findall(r" ERROR (?:client program|system file): (.*)", text)
         return errors[-1] if errors else ""
 
-    def write(self, name: str, content: bytes) -> Path:
-        """Write a file atomically; `name` may include folders. A link of that name is replaced, not followed.
+    def write(self, name: str, content: bytes, *, is_external: bool = False) -> Path:
+        """Write a file atomically and without secrets. A link of that name is replaced, not followed.
+
+        Args:
+            name: It may include folders.
+            is_external: Whether another program wrote the content (see `base/redaction.py`).
 
         Raises:
             StoreError: It names the file and the reason.
         """
+        if not name.endswith(".gz"):
+            content = redact_file(content, is_external=is_external)
         target = self.path / name
         temporary = f".{target.name}.part"
         try:
@@ -203,7 +209,7 @@ class Run:
         """Append one line to log.jsonl, with the wall clock. A full disk must not abort the run."""
         entry = {"at": clock.utc_now().isoformat(timespec="milliseconds"), "event": event}
         for name, fact in facts.items():
-            entry[name] = escape_unencodable(hide(fact)) if isinstance(fact, str) else fact
+            entry[name] = escape_unencodable(redact(fact)) if isinstance(fact, str) else fact
         line = msgspec.json.encode(entry)
         with contextlib.suppress(OSError, UsageError), self.file("log.jsonl").open("ab") as file:
             file.write(line + b"\n")

@@ -8,6 +8,7 @@
     ├── BudgetError                      2    time ran out before there was anything to judge
     ├── InfrastructureError            255    Docker, SSH, an image or a node failed
     │   ├── SetupError                        the system under test did not become ready
+    │   ├── UndoError                         a change could not be undone, and may still be in effect
     │   └── RemoteError                       a command on a node failed or timed out
     └── StoreError                     255    a run directory could not be written or read
 
@@ -59,6 +60,10 @@ class InfrastructureError(SplitbrainError):
 
 class SetupError(InfrastructureError):
     """The system under test did not become ready."""
+
+
+class UndoError(InfrastructureError):
+    """A change could not be undone, and may still be in effect. It ends a campaign."""
 
 
 class RemoteError(InfrastructureError):

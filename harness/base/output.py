@@ -1,7 +1,8 @@
 """Makes standard output and standard error safe to print anything to.
 
 Histories, file names, plug-ins and remote machines decide part of what is printed, and a terminal obeys the escape
-sequences in it. So all text goes through an `Output`, which escapes control and invisible characters.
+sequences in it. So all text goes through an `Output`, which escapes control and invisible characters, and redacts
+secrets.
 
     with guarding_streams():
         print("\\x1b[2J")        # prints \\u001b[2J
@@ -24,6 +25,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final, TextIO, cast
 
 from splitbrain.harness.base.errors import StoreError
+from splitbrain.harness.base.redaction import redact_report
 
 UNSAFE_CHARACTERS: Final = re.compile(
     "[\x00-\x1f\x7f-\x9f\xad\u061c\u180e\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb\ufffe\uffff\ud800-\udfff"
@@ -99,7 +101,8 @@ class Output:
         Raises:
             StoreError: The stream is vital, and cannot be written.
         """
-        escaped = text if self._is_escaped else escape_multiline(text)
+        redacted = redact_report(text)
+        escaped = redacted if self._is_escaped else escape_multiline(redacted)
         with self._discard_after_error():
             try:
                 self._stream.write(escaped)

@@ -1,12 +1,6 @@
-"""Keeps the passwords in a user's commands and URLs out of what we write.
+"""Recognises the credentials in a user's commands, URLs and requests by their place. `redaction.py` uses their values.
 
-`mask` recognises a password by its place in a command. A server or a client may also print it anywhere else. So while
-a run is under way, `hide` removes the passwords of its plan from any text.
-
-    with hiding(find_passwords(command)):
-        hide("login with hunter2 failed")       # "login with *** failed"
-
-The password that we generate for a cluster (`make_password`) has a fixed format, by which `hide` always finds it.
+The password that we generate for a cluster (`make_password`) has a fixed format, by which it is always found.
 """
 
 from __future__ import annotations
@@ -14,11 +8,13 @@ from __future__ import annotations
 import os
 import re
 import secrets
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import Final
-from urllib.parse import quote, unquote
+from urllib.parse import urlsplit
 
+Span = tuple[int, int]
+"""The start and the end of a part of a text."""
 MASK: Final = "***"
 NAME: Final = re.compile(
     r"(?:password|passwd|passphrase|[_.-]pass|[_;-]pwd|requirepass|masterauth|secret|secret[_-]?(?:access[_-]?)?key"
@@ -26,6 +22,20 @@ NAME: Final = re.compile(
     re.IGNORECASE,
 )
 """How the name of an option or a variable ends if it holds a password. etcd's --initial-cluster-token is a name."""
+_CREDENTIAL_WORDS: Final = (
+    r"passw|passphrase|passcode|secret|token|credential|cookie|authoriz|authentication|bearer|jwt|csrf|xsrf|signature"
+    r"|(?:api|access|private|master|auth|app|session|license)key|sess(?:ion)?id|requirepass|masterauth"
+    r"|\b(?:(?:db|pg)?pass|pwd|pw|o?auth|creds?|session|sid|sig|salt|hmac|otp|pin|ticket)\b| keys?\b"
+)
+"""What makes a name credential-like, once it is split into words in lower case. A bare "key" names a user's datum."""
+_OTHER_WORDS: Final = (
+    r"\b(?:file|path|dir|sock|socket|url|uri|host|port|address|endpoint|user|username|name|type|class|desktop|method"
+    r"|mode|mechanisms?|source|database|plugin|provider|algorithm|encryption|enabled?|required|timeout|ttl|ms|seconds"
+    r"|length|size|prefix|header|attrs|location|policy|serializer|deserializer|converter)$"
+    r"|idempot|\b(?:partition|routing|shard|sort|row|primary|cache|public|ssl|tls|gpg) key|\b(?:cluster|fencing) token"
+    r"|^(?:allow|no|use|xdg)\b"
+)
+"""What makes such a name that of something else, as in PASSWORD_FILE or Idempotency-Key."""
 # A value in a shell command. The last group that matches is the password.
 _VALUE: Final = (
     r"""(?:'(?P<single>(?:'\\''|[^'\n])+)'"""  # 'X'
@@ -44,7 +54,6 @@ _PLACES: Final = (
     r"""(?<![\w:/])\w+:(?P<bare>[^\s'"]+)@(?:tcp|unix)\(""",  # app:X@tcp(host), as Go writes it
     rf"(?i:{NAME.pattern}|\bpass)=" + _VALUE,  # PGPASSWORD=X, --password=X, ?password=X
     rf"(?i:password) += +{_VALUE}",  # password = X
-    rf"""(?i:{NAME.pattern})\\?["']\s*:\s*(?=\\?["'])""" + _VALUE,  # {"password": "X"}
     rf"""["'][\w-]*?(?i:{NAME.pattern}): *(?P<bare>[^\s'"\\]+)""",  # -H 'X-Api-Key: X'
     rf"(?<![\w-])(?=-){_NO_SWITCH}[\w.-]*?(?i:{NAME.pattern}){_GAP}(?!-)" + _VALUE,  # --password X
     # -u app:X, but neither uid:gid nor a URL
@@ -53,12 +62,15 @@ _PLACES: Final = (
     r"\b(?:redis|valkey)-cli(?: [^\n;|&]*?)? -a +" + _VALUE,  # redis-cli -a X
     r"\b(?:mongosh|mongo|cqlsh|sshpass)(?: [^\n;|&]*?)? -p +" + _VALUE,  # mongosh -p X
     r"""(?i:authorization: *(?>(?:[a-z]+ +)?))(?P<bare>[^\s'"\\]+)""",  # Authorization: Bearer X, or another scheme
-    # X-Api-Key: X, on a line of its own
-    rf"(?im:^[ \t]*(?:[\w-]*?{NAME.pattern}|(?!.*idempot)[\w-]+-key)): *(?!/)(?P<bare>[^\s${{]+)(?!\S)",
-    r"""(?i:\bcookie): *[\w.-]+=(?P<bare>[^\n'"${]+)(?![^\n'"])""",  # Cookie: session=X
+    # In these places, `is_credential_name` decides.
+    r"(?m:^[ \t]*(?P<name>[\w-]+): *(?!//)(?>(?:[A-Z][a-z]+ +(?=\S))?)(?P<bare>(?:(?!\$?\{\w+\}).)+)$)",  # a header
+    r"""["'](?P<name>[\w-]+): +(?>(?:[A-Z][a-z]+ +)?)(?P<bare>[^\n'"\\$]+)\\?["']""",  # -H 'Name: X'
+    r"""[?&](?P<name>[\w.%\[\]-]+)=(?P<bare>[^\s&'"{]+)(?![^\s&'"])""",  # ?name=X
+    r"""["'](?P<name>[\w.-]+)\\?["']\s*:\s*(?=\\?["'](?![^"']*\{\w+\}))""" + _VALUE,  # {"name": "X"}
+    r"(?<![\w-])(?P<name>[A-Z][A-Z\d_]+)=(?![/{]|\d{1,7}\b)" + _VALUE,  # NAME=X
     r"""[?&](?:key|sig|signature)=(?P<bare>[\w%+=-]{8,})(?![^\s&'"])""",  # ?key=X, but no file
     # A text that is one URL. No shell reads it, so X may have spaces and quotes.
-    rf"\A[\w+.-]+://[^\s:/@]*:(?!{_MORE_HOSTS})(?!(?:\d+|\$?\{{\w+\}}|\$\w+)/)(?P<bare>.+)@[^\s@]*\Z",
+    rf"\A[\w+.-]+://(?:[^\s:/@]*|[^\s:/]*(?=:[^?]*@)):(?!{_MORE_HOSTS})(?!(?:\d+|\$?\{{\w+\}}|\$\w+)/)(?P<bare>.+)@[^\s@]*\Z",
 )
 """Where a password X can stand. The patterns stay text: most commands never need them, and compiling takes 10 ms."""
 _NO_PASSWORD: Final = re.compile(
@@ -79,12 +91,20 @@ SHORTEST: Final = 4
 OUR_PREFIX: Final = "sbpw"
 OUR_PASSWORD: Final = re.compile(OUR_PREFIX + "[0-9a-f]{26}")
 
-_hidden: list[str] = []
-
 
 def make_password() -> str:
     """Generate a password of 104 random bits. Its 30 letters and digits need no quoting, and fit Galera's limit."""
     return OUR_PREFIX + secrets.token_hex(13)
+
+
+def is_credential_name(name: str) -> bool:
+    """Whether a header, a parameter or a variable is named like a credential, in any spelling.
+
+    >>> [is_credential_name(name) for name in ("X-Session-Id", "accessToken", "PGPASSWORD", "PASSWORD_FILE", "PWD")]
+    [True, True, True, False, False]
+    """
+    words = " ".join(re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", name)).lower()
+    return name != "PWD" and re.search(_CREDENTIAL_WORDS, words) is not None and not re.search(_OTHER_WORDS, words)
 
 
 def is_distinctive(password: str) -> bool:
@@ -98,14 +118,31 @@ def is_distinctive(password: str) -> bool:
     return len(password) > SHORTEST and has_letter and not is_plain_word
 
 
-def _find_spans(text: str) -> list[tuple[int, int]]:
+def _find_spans(text: str) -> list[Span]:
     """Return (start, end) of each password in a text without choices, from left to right and without overlaps."""
-    spans = []
+    spans = [*_find_url_passwords(text), *_find_cookies(text)]
     for place in _PLACES:
         for match in re.finditer(place, text):
             if _is_password(match):
                 spans.append(match.span(match.lastgroup or 0))
-    return _merge_spans(spans)
+    return merge_spans(spans)
+
+
+def _find_url_passwords(text: str) -> Iterator[Span]:
+    """`_PLACES` also finds passwords with characters that a URL parser would need escaped, such as a slash."""
+    for match in re.finditer(r"""(?<=:)//[^\s'"]+""", text):
+        with suppress(ValueError):
+            url = urlsplit(match[0])
+            if url.password and not _NO_PASSWORD.fullmatch(url.password) and not re.match(_MORE_HOSTS, url.password):
+                start = match.start() + len(f"//{url.username}:")
+                yield start, start + len(url.password)
+
+
+def _find_cookies(text: str) -> Iterator[Span]:
+    for header in re.finditer(r"""(?i:\bcookie: *|--cookie[ =]['"]?)([^\n']+)""", text):
+        for cookie in re.finditer(r"""(?:^|; *)[\w.-]+="?([^\s;"]+)""", header[1]):
+            if not _NO_PASSWORD.fullmatch(cookie[1]):
+                yield header.start(1) + cookie.start(1), header.start(1) + cookie.end(1)
 
 
 def _is_password(match: re.Match[str]) -> bool:
@@ -113,6 +150,8 @@ def _is_password(match: re.Match[str]) -> bool:
     group = match.lastgroup or 0
     value = match[group]
     name = match.string[match.start() : match.start(group)]
+    if "name" in match.re.groupindex and (not is_credential_name(match["name"]) or match["name"].lower() == "cookie"):
+        return False
     if value.startswith(_FILE_STARTS) and "password" not in name.lower():
         return False
     if group == "single" and _LOWER_CASE_VARIABLE.fullmatch(value):
@@ -120,9 +159,9 @@ def _is_password(match: re.Match[str]) -> bool:
     return _NO_PASSWORD.fullmatch(value) is None
 
 
-def _merge_spans(spans: list[tuple[int, int]]) -> list[tuple[int, int]]:
+def merge_spans(spans: Iterable[Span]) -> list[Span]:
     """Sort spans, and merge those that overlap or touch."""
-    merged: list[tuple[int, int]] = []
+    merged: list[Span] = []
     for start, end in sorted(spans):
         if merged:
             previous_start, previous_end = merged[-1]
@@ -178,7 +217,7 @@ def find_variable_passwords(text: str) -> list[str]:
     return [
         value
         for name, value in values.items()
-        if NAME.search(name) or any(f"variable{name}0" in password for password in placed)
+        if is_credential_name(name) or any(f"variable{name}0" in password for password in placed)
     ]
 
 
@@ -207,35 +246,3 @@ def mask(text: str) -> str:
         elif position - 1 not in secret_positions:
             pieces.append(MASK)
     return "".join(pieces)
-
-
-@contextmanager
-def hiding(passwords: Iterable[str]) -> Iterator[None]:
-    """Let `hide` remove these passwords, in all threads, for the duration of the block."""
-    before = list(_hidden)
-    _hidden[:] = _list_spellings(passwords)
-    try:
-        yield
-    finally:
-        _hidden[:] = before
-
-
-def _list_spellings(passwords: Iterable[str]) -> list[str]:
-    """List how the passwords may appear in a text, the longest first, since one may contain another."""
-    spellings = set()
-    for password in passwords:
-        without_shell_escapes = re.sub(r"\\(.)", r"\1", password.replace(r"'\''", "'"))
-        spellings |= {password, unquote(password), quote(password, safe=""), without_shell_escapes}
-    return sorted(spellings, key=len, reverse=True)
-
-
-def hide(text: str, also: Sequence[str] = ()) -> str:
-    """Remove the passwords of the run that is under way, and those in `also`. Without any, the text stays as it is."""
-    if OUR_PREFIX in text:
-        text = OUR_PASSWORD.sub(MASK, text)
-    for password in _list_spellings([*_hidden, *also]) if also else _hidden:
-        if password in text:
-            text = mask(text)
-            if len(password) >= SHORTEST:
-                text = text.replace(password, MASK)
-    return text

@@ -16,7 +16,7 @@ import tempfile
 from contextlib import suppress
 from typing import Final, Self
 
-from splitbrain.harness.base import passwords
+from splitbrain.harness.base import redaction
 from splitbrain.harness.base.errors import InfrastructureError
 
 QUOTE_MAX: Final = 200
@@ -73,11 +73,7 @@ class ShellCommand:
         ending = "did not end in time" if status is None else f"gave exit status {status}"
         size = os.fstat(self._output.fileno()).st_size
         tail = os.pread(self._output.fileno(), TAIL_BYTES, max(0, size - TAIL_BYTES)).decode(errors="replace")
-        secrets = [*passwords.find_passwords(self._text), *_find_secret_variables()]
-        last_line = passwords.hide(passwords.mask(tail.strip().rpartition("\n")[2]), also=secrets)
+        redaction.add_text(self._text)  # `cleanup` has no plan that would register them
+        redaction.add_environment(os.environ)
+        last_line = redaction.redact(redaction.redact_command(tail.strip().rpartition("\n")[2]))
         return f"{ending}: {last_line[-QUOTE_MAX:]}" if last_line else ending
-
-
-def _find_secret_variables() -> list[str]:
-    """Return the values of the environment variables whose names suggest a password, a token or the like."""
-    return [value for name, value in os.environ.items() if value and passwords.NAME.search(name)]

@@ -4,7 +4,7 @@ Signal handlers start the graceful shutdown: they raise KeyboardInterrupt or can
 judged and reported. But handlers run only between two instructions of the main thread, and the shutdown can hang in a
 library call, an image build or an unreachable machine. So a watchdog thread, woken by `signal.set_wakeup_fd`, exits the
 process after ENDS_S. By then the history is on disk, and any leftover resource is in the ledger
-(`harness.environments.ledger`) or carries our label.
+(`harness.base.ledger`) or carries our label.
 
 The second Ctrl-C starts the same countdown. So does SIGHUP, from a terminal that closes, unless it is ignored.
 """
@@ -21,14 +21,21 @@ from contextlib import contextmanager, suppress
 from types import FrameType
 from typing import Any, Final
 
-from splitbrain.harness.base import clock
+from splitbrain.harness.base import clock, output
 
 ENDS_S: Final = 9.0
 """The time from the signal to the exit."""
 REPEAT_DELAY_S: Final = 0.001
 exit_code = 130
 """The exit code of an interrupted process. It becomes 1 once a violation is known."""
+leftovers: dict[object, str] = {}
+"""A message for each change to the user's system that this process has yet to undo. The ledger maintains it."""
 _ends_ns: int | None = None
+
+
+def describe_leftovers() -> str:
+    """Return the lines to print if the process exits now; "" if nothing is left to undo."""
+    return "".join(f"{message}\n" for message in list(leftovers.values()))
 
 
 def get_time_left_s() -> float:
@@ -85,8 +92,9 @@ def _exit_after_signal(signal_pipe: int) -> None:
             break
     _ends_ns = clock.monotonic_ns() + int(ENDS_S * 1e9)
     clock.sleep_s(ENDS_S)
+    message = f"splitbrain: Forced to exit: still running {ENDS_S:g} s after it was asked to end.\n"
     with suppress(OSError):  # the terminal may be gone
-        os.write(2, f"splitbrain: Forced to exit: still running {ENDS_S:g} s after it was asked to end.\n".encode())
+        os.write(2, output.escape_multiline(message + describe_leftovers()).encode())
     os._exit(exit_code)
 
 

@@ -53,6 +53,7 @@ class CaseResult(Generic[Facts]):
         files: Its content, on the way to the store.
         run: The directory, once it is in the store.
         printed: The end of what the worker printed meanwhile.
+        leftovers: The changes to the user's system that the worker could not undo, as in `shutdown.leftovers`.
     """
 
     outcome: Outcome
@@ -67,6 +68,7 @@ class CaseResult(Generic[Facts]):
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     run: Run | None = None
     printed: str = ""
+    leftovers: dict[object, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, kw_only=True)

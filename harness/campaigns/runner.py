@@ -27,8 +27,8 @@ import msgspec
 from splitbrain.harness.archive import manifests as manifests
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run, create_folder
-from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError, StoreError
+from splitbrain.harness.base import clock, shutdown
+from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError, StoreError, UndoError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
 from splitbrain.harness.campaigns.executors import Workers
 from splitbrain.harness.campaigns.options import WHOLE, Shard
@@ -224,6 +224,7 @@ class _Runner:
         self._prints = 0
         self._capacity = 0
         self._has_workers = True
+        self._has_leftovers = False
         self._capacity_checked_s = -math.inf
 
     @contextmanager
@@ -257,6 +258,8 @@ class _Runner:
 
     def _make_cases(self) -> None:
         while not (self.result.is_interrupted or self._campaign.is_over or self._is_late()):
+            if self._has_leftovers:
+                raise UndoError("A run could not undo its changes to the target, so no further run was started.")
             self._start_cases()
             if not self._running:
                 return
@@ -279,6 +282,7 @@ class _Runner:
         for future in [future for future in self._running if future.done()]:
             attempt = self._running.pop(future)
             result = _read_result(future)
+            shutdown.leftovers.update(result.leftovers)
             # A run that was cut short proves nothing, unless it had shown a violation by then.
             if result.outcome == "violation" or not (result.is_interrupted or result.is_lost):
                 self._accept(attempt, result)
@@ -315,6 +319,11 @@ class _Runner:
     def _receive(self, future: Future[CaseResult[Any]]) -> None:
         attempt = self._running.pop(future)
         result = _read_result(future)
+        if result.leftovers:
+            shutdown.leftovers.update(result.leftovers)
+            self._has_leftovers = True
+            self._accept(attempt, result)
+            return
         if result.is_interrupted and result.outcome != "violation":  # somebody else sent its worker a signal
             result = replace(result, outcome="harness", reason="Its worker was told to end.", is_lost=True)
         if result.is_lost and attempt.number < ATTEMPTS:

@@ -128,7 +128,8 @@ class _WorkerPool:
             else:
                 worker.kill()
         if worker.was_cut_off and not case.is_simulated:
-            result = replace(result, reason=result.reason + _remove_leftovers(case.plan, run))
+            reason = result.reason + _remove_leftovers(case.plan, run)
+            result = replace(result, reason=reason, leftovers=dict(shutdown.leftovers))
             if run.history_path.exists() and not self.is_dismissed:
                 return self._judge_remains(case, run, result)
         return result
@@ -141,7 +142,7 @@ class _WorkerPool:
         finally:
             worker.kill()
         if judged.outcome == "violation":
-            return judged
+            return replace(judged, leftovers=cut_off_result.leftovers)
         if worker.was_cut_off:
             return replace(cut_off_result, reason=f"{cut_off_result.reason} Its history could not be judged either.")
         return cut_off_result

@@ -9,7 +9,7 @@ from typing import Any, Final
 from splitbrain.harness.archive.manifests import write_exit_code
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import shutdown
-from splitbrain.harness.base.errors import SplitbrainError, StoreError
+from splitbrain.harness.base.errors import SplitbrainError, StoreError, UndoError
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.verdicts.verdict import FAILED, INTERRUPTED_CODE, are_enough_decided
@@ -116,8 +116,8 @@ class CampaignResult:
         code = self.exit_code if exit_code is None else exit_code
         if self.is_interrupted:
             return SURPRISE_CODE if code == SURPRISE_CODE else INTERRUPTED_CODE
-        # Report a violation even if the disk is full.
-        if self.error is None or (code == SURPRISE_CODE and isinstance(self.error, StoreError)):
+        # Report a violation even if the disk is full, or the cleanup has failed.
+        if self.error is None or (code == SURPRISE_CODE and isinstance(self.error, StoreError | UndoError)):
             return code
         return self.error.exit_code
 

@@ -9,11 +9,11 @@ import errno
 import os
 import signal
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from multiprocessing.connection import Connection
 from typing import Any, Final
 
-from splitbrain.harness.base import clock, shutdown, system_files
+from splitbrain.harness.base import clock, output, redaction, shutdown, system_files
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, MistakeInPlanError, WorkerContext
 from splitbrain.harness.history.op import Op
@@ -100,11 +100,15 @@ def serve(connection: Connection, on: str) -> None:
     os.set_inheritable(connection.fileno(), False)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     shutdown.start_watchdog()
+    output.guard_streams()
     with connection, suppress(EOFError, KeyboardInterrupt):
         while connection.poll(IDLE_S):
             case, run, cut_off_by = connection.recv()
             context = WorkerContext(run=run, watchdog=_Watchdog(case, connection), cut_off_by=cut_off_by)
-            connection.send(_make_case(case, context))
+            result = _make_case(case, context)
+            if isinstance(result, CaseResult):
+                result = replace(result, reason=redaction.redact(result.reason), leftovers=shutdown.leftovers)
+            connection.send(result)
 
 
 def _make_case(case: Case[Any], context: WorkerContext) -> CaseResult[Any] | MistakeInPlanError:

@@ -86,7 +86,19 @@ def main(argv: Sequence[str] | None = None) -> int:
             return 0
         except (AttributeError, OSError):  # standard output is closed or full, which is handled below
             pass
-    from splitbrain.harness.base import output, plugin_files, registry, shutdown
+    from splitbrain.harness.base import output, shutdown
+
+    shutdown.leftovers.clear()
+    code = _run_command(arguments, owns_process=owns_process)
+    if not shutdown.leftovers:
+        return code
+    with output.guarding_streams():
+        sys.stderr.write(shutdown.describe_leftovers())
+    return code or 255
+
+
+def _run_command(arguments: list[str], *, owns_process: bool) -> int:
+    from splitbrain.harness.base import output, plugin_files, redaction, registry, shutdown
     from splitbrain.harness.base.errors import HelpShown
 
     debug = "--debug" in arguments
@@ -106,6 +118,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         _print_error("Interrupted.")
         return shutdown.exit_code
     except BaseException as error:  # also `sys.exit` in a plug-in: only a verdict may give 0 or 1
+        for text in [" ".join(arguments), *arguments]:  # the error may quote an argument that never reached a plan
+            redaction.add_text(text)
         return _report_error(error, debug=debug)
 
 
@@ -232,9 +246,9 @@ def _describe_unknown(word: str) -> str:
 
 
 def _print_error(sentence: str) -> None:
-    from splitbrain.harness.base import output
+    from splitbrain.harness.base import output, redaction
 
-    line = output.escape_line(sentence)
+    line = output.escape_line(redaction.redact(sentence))
     if not line.startswith("splitbrain "):  # a parser's error already begins with its command
         line = f"splitbrain: {line}"
     with output.guarding_streams():

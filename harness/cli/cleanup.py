@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from pkgutil import resolve_name
 
+from splitbrain.harness.base import output
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
@@ -26,15 +27,14 @@ def build_parser() -> Parser:
     kinds = {name: kind for name, kind in all_environments().items() if kind.clean}
     parser = Parser(
         prog="splitbrain cleanup",
-        description="Remove containers, networks, disks, namespaces, folders and servers that a killed harness left,"
-        " and lift its faults from commands.",
+        description="Undo what killed or failed runs left behind: heal their faults, and remove their test data,"
+        " containers, networks, disks, namespaces and folders.",
     )
     parser.add_argument(
         "--on",
         choices=tuple(kinds),
-        default="docker",
-        help="where to clean up: this machine and its Docker engine (docker), this machine only (local, running),"
-        " or remote machines (ssh) (default: docker)",
+        help="where to clean up: this machine and its Docker engine (docker, compose), this machine only"
+        " (local, running), or remote machines (ssh) (default: docker, or local if there is no Docker socket)",
     )
     parser.add_argument("--run", type=_parse_run_id, help="remove only what belongs to this run: its ID or directory")
     parser.add_argument("--everything", action="store_true", help="also remove what belongs to live runs")
@@ -46,7 +46,9 @@ def build_parser() -> Parser:
             options.update({option.name: option for option in kind.options})  # several may share one
     arguments.add_options(parser, f"machines, for --on {' or '.join(remote)}", tuple(options.values()))
     parser.warn_if_ignored(
-        "--images", reason="it needs --on docker", when=lambda args: "base_image" not in kinds[args.on].takes
+        "--images",
+        reason="it needs --on docker",
+        when=lambda args: args.on and "base_image" not in kinds[args.on].takes,
     )
     parser.warn_if_ignored(
         "--everything", reason="remote machines are always cleaned completely", when=lambda args: args.on in remote
@@ -59,19 +61,37 @@ def _parse_run_id(text: str) -> str:
     return Path(os.path.realpath(text)).name or text
 
 
+def _choose_environment() -> str:
+    from splitbrain.harness.environments.docker.engine import DEFAULT_SOCKET, find_engine
+
+    if find_engine()["base_url"] == DEFAULT_SOCKET and not os.access(DEFAULT_SOCKET.removeprefix("unix://"), os.W_OK):
+        output.warn("No Docker engine is accessible, so leftover containers are not looked for.")
+        return "local"
+    return "docker"
+
+
 def main(argv: Sequence[str]) -> int:
-    """Remove leftovers and say what was removed; returns 0."""
+    """Undo leftovers, and list them; returns 0. Raises `UndoError` if one is still in effect."""
     args = build_parser().parse_args(argv)
+    args.on = args.on or _choose_environment()
     kind = find_environment(args.on)
+    manual: list[str] = []
     request = CleanupRequest(
-        run_id=args.run, everything=args.everything, images=args.images, options=arguments.collect_given_options(args)
+        run_id=args.run,
+        everything=args.everything,
+        images=args.images,
+        options=arguments.collect_given_options(args),
+        report_manual=manual.append,
     )
     if request.options and not kind.is_remote:
         raise UsageError(f"splitbrain cleanup: --on {args.on} cleans no other machines; for those, use --on ssh.")
     removed = 0
-    for sentence in resolve_name(kind.clean)(request):
-        sys.stdout.write(f"{sentence}\n")
-        removed += 1
+    try:
+        for sentence in resolve_name(kind.clean)(request):
+            sys.stdout.write(f"{sentence}\n")
+            removed += 1
+    finally:
+        sys.stdout.writelines(f"{sentence}\n" for sentence in manual)
     for run_id in sorted(request.skipped):
         sys.stdout.write(
             f"The run {run_id} was left alone: it is alive, or was started in another container or on another machine."
@@ -79,7 +99,7 @@ def main(argv: Sequence[str]) -> int:
         )
     if kind.is_remote:
         return 0
-    if removed or request.skipped:
+    if removed or request.skipped or manual:
         sys.stdout.write(f"{removed} removed.\n")
     elif args.run:
         sys.stdout.write(f"Nothing was left behind under the run ID {args.run!r}.\n")

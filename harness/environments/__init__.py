@@ -6,7 +6,6 @@ The modules beside them are shared:
 - `supervised`: starts, watches and restarts the programs of a node
 - `server`, `installed`: run installed programs without a container
 - `ssh_connection`: runs commands over SSH, on containers and machines alike
-- `ledger`: records what a run creates on this machine, so that it can be removed after a SIGKILL
 - `clock_methods`, `traced_files`: clock faults and crash points for real servers
 - `archive`, `disk`: pack files for a node, and a node's real disk
 """

@@ -37,6 +37,7 @@ compose = EnvironmentKind(
     f"{__package__}.compose.environment:ComposeEnvironment",
     takes=("base_image",),
     examine=f"{__package__}.doctor:examine_compose",
+    clean=f"{__package__}.cleaning:clean_docker",
     attaches=True,
 )
 running = EnvironmentKind(

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from splitbrain.harness.base import ledger
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.environments import ledger
 from splitbrain.harness.environments.docker.leftovers import remove_leftovers
 from splitbrain.harness.environments.ssh.environment import build_ssh_settings, list_machines
 from splitbrain.harness.environments.ssh.fleet import clean_machines
@@ -13,16 +13,24 @@ from splitbrain.harness.interfaces.environment_kind import CleanupRequest
 
 
 def clean_local(request: CleanupRequest) -> Iterable[str]:
-    """Remove what the ledger of this machine lists."""
-    return ledger.remove_leftovers(request.run_id, request.everything)
+    """Undo what the ledgers of this machine list."""
+
+    def is_wanted(change: ledger.Change) -> bool:
+        # The control runs of a hunt's round have its id as a prefix.
+        return request.run_id in (None, change.run_id, change.run_id.rpartition("-")[0])
+
+    changes = ledger.undo_leftovers(is_wanted, includes_live=request.everything, report_manual=request.report_manual)
+    return map(str, changes)
 
 
 def clean_docker(request: CleanupRequest) -> Iterable[str]:
     """Clean the Docker engine and this machine. Containers go first, since they may use disks in the ledger."""
     try:
-        yield from remove_leftovers(
-            run_id=request.run_id, everything=request.everything, images=request.images, on_skip=request.skipped.add
-        )
+        with ledger.excluding_other_cleanups():
+            removed = remove_leftovers(
+                run_id=request.run_id, everything=request.everything, images=request.images, on_skip=request.skipped.add
+            )
+        yield from removed
     finally:  # even if no Docker engine answers
         yield from clean_local(request)
 

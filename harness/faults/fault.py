@@ -19,7 +19,6 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence, Set
-from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol, TypeVar, runtime_checkable
 
@@ -112,8 +111,6 @@ class FaultContext:
         target: The nodes to hit, in the terms of `targets.resolve`.
         program: The only program of these nodes to hit; "" for all.
         probed: The kinds of cuts that real traffic has tested in this run. All faults of a run share the set.
-        run_id: Labels what a fault creates, so that `splitbrain cleanup` can find it.
-        at_end: Is closed however the run ends. A fault that would outlast the cluster registers its cleanup here.
     """
 
     kind: str
@@ -124,8 +121,6 @@ class FaultContext:
     random: Random
     program: str = ""
     probed: set[str] = field(default_factory=set)
-    run_id: str = ""
-    at_end: ExitStack = field(default_factory=ExitStack)
 
     def choose_nodes(self, view: ClusterView) -> tuple[str, ...]:
         """Return the nodes that the target stands for now. A group or a role covers only those that faults may hit."""

@@ -9,12 +9,13 @@ import asyncio
 import dataclasses
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.encounters import Encounters, build_encounters, with_evidence
 from splitbrain.harness.faults.fault import FaultContext, FaultKind
@@ -46,10 +47,8 @@ class FaultNemesis:
 
     Args:
         head_start_s: How long each fault of an episode waits before it strikes.
-        run_id: As in `FaultContext`.
 
     Attributes:
-        at_end: As in `FaultContext`. Close it when the run ends.
         lock: Held while a fault is injected or lifted. A rolling upgrade holds it while it replaces a node.
         phases: What the faults have made each node do.
     """
@@ -62,10 +61,7 @@ class FaultNemesis:
         find_cluster_status: FindClusterStatus,
         find_lock_holder: FindLockHolder = lambda: None,
         head_start_s: float = 0.0,
-        run_id: str = "",
     ) -> None:
-        self.at_end = ExitStack()
-        self._run_id = run_id
         self.lock = asyncio.Lock()
         self.phases = NodePhases(faults)
         self._plan = plan
@@ -131,12 +127,26 @@ class FaultNemesis:
         for runner in self._runners.values():
             await runner.heal()
 
+    async def undo(self) -> None:
+        """After a run that was cut short, heal the faults that would outlive it. The ledger reports what fails."""
+        runners = [runner for runner in self._runners.values() if runner.active is not None and runner.outlives_run]
+        if runners:
+            with suppress(InfrastructureError):
+                await self._cluster.undo_faults()
+        for runner in runners:
+            if (runner.kind.is_own or runner.change is not None) and not runner.has_failed_to_heal:
+                with suppress(InfrastructureError):
+                    await runner.heal()
+
     async def _start_or_stop(self, op: Op) -> Op:
         index = op.value["planned"]
         is_start = op.f.startswith("start-")
         if "missed" in op.value:
             return op.fail(f"no-target: {op.value['missed']}")
         if is_start:
+            for other in self._runners.values():
+                if other.has_failed_to_heal:
+                    return op.fail(f"in-force: {other.name} could not be healed, so no more faults are injected")
             self._runners[index] = self._create_runner(index, op.value.get("node"))
         runner = self._runners.get(index)
         if runner is None:
@@ -179,8 +189,6 @@ class FaultNemesis:
             random=Streams(fault.draw).stream(f"faults/{fault.kind}"),
             program=program,
             probed=self._probed,
-            run_id=self._run_id,
-            at_end=self.at_end,
         )
         return FaultRunner(f"{fault.kind}-{index + 1}", kind, context, self.phases)
 

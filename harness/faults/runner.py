@@ -6,10 +6,12 @@ A fault that could not be injected does not abort the run: it is recorded as unp
 from __future__ import annotations
 
 import contextlib
+import logging
 from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.ledger import MANUAL, Change, LedgerEntry
 from splitbrain.harness.faults.fault import (
     ChecksNodes,
     ChoosesTargets,
@@ -36,6 +38,9 @@ class FaultRunner:
         fault: The object that changes the nodes.
         active: The fault in force, as recorded in the history; None if it is not in force.
         phases: Is told when the fault makes its nodes start, catch up, or do other work.
+        outlives_run: Whether the fault changes something that the run does not tear down.
+        change: The ledger entry of such a fault, if it runs a product's or a plugin's code, which records nothing.
+        has_failed_to_heal: Whether an attempt to lift such a fault has failed.
     """
 
     def __init__(self, name: str, kind: FaultKind, context: FaultContext, phases: NodePhases | None = None) -> None:
@@ -45,6 +50,9 @@ class FaultRunner:
         self.fault = kind.make(context)
         self.active: dict[str, Any] | None = None
         self.context = context
+        self.outlives_run = kind.is_own or context.cluster.outlives_run
+        self.change: Change | None = None
+        self.has_failed_to_heal = False
 
     async def inject(self, op: Op, view: ClusterView) -> Op:
         """Choose targets, inject, and prove it.
@@ -62,9 +70,10 @@ class FaultRunner:
             }
             if self.context.program:
                 self.active["program"] = self.context.program
+            self._record_change(nodes)
             evidence = await self._inject_on(nodes)
         except NotNow as reason:
-            self.active = None
+            self._deactivate(is_undone=True)
             return op.fail(f"no-target: {reason}")
         except InfrastructureError as error:
             evidence = Evidence(str(error), proven=False)
@@ -87,8 +96,9 @@ class FaultRunner:
         except NotNow as reason:
             return op.fail(f"not-now: {reason}")
         except InfrastructureError as error:
+            self._note_failed_heal(str(error))
             return op.info(f"not-lifted: {error}")
-        self.active = None
+        self._deactivate(is_undone=evidence.proven)
         return _build_completion(op, record, evidence)
 
     async def heal(self) -> None:
@@ -96,11 +106,34 @@ class FaultRunner:
         record = self.active
         if record is None:
             return
-        self.active = None
         if isinstance(self.fault, ChoosesTargets):
             self.fault.view = ClusterView()
+        is_undone = False
         with contextlib.suppress(NotNow):
-            await self.fault.lift(record["nodes"])
+            is_undone = (await self.fault.lift(record["nodes"])).proven
+        self._deactivate(is_undone=is_undone)
+
+    def _record_change(self, nodes: Nodes) -> None:
+        """The faults of this package act through the cluster's interfaces, which record their own changes."""
+        cluster = self.context.cluster
+        is_builtin = type(self.fault).__module__.startswith(f"{__package__}.") and not self.kind.changes_members
+        if cluster.ledger is not None and cluster.outlives_run and not is_builtin and not self.kind.is_own:
+            name = f"the fault {self.context.kind} on {' '.join(nodes)} ({self.kind.summary})"
+            self.change = cluster.ledger.add(LedgerEntry(MANUAL, name, "check these nodes, and repair them by hand"))
+
+    def _deactivate(self, *, is_undone: bool) -> None:
+        self.active = None
+        if self.change is not None and is_undone:
+            self.change.mark_undone()
+        elif self.change is not None:
+            self._note_failed_heal("there is no evidence that it was healed")
+
+    def _note_failed_heal(self, reason: str) -> None:
+        if self.change is not None:
+            self.change.mark_failed(reason)
+        if self.outlives_run and not self.has_failed_to_heal:
+            self.has_failed_to_heal = True
+            logging.getLogger("faults").warning("%s could not be healed, so no more faults are injected.", self.name)
 
     async def _inject_on(self, nodes: Nodes) -> Evidence:
         if isinstance(self.fault, ChecksNodes):

@@ -17,12 +17,12 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import Any, BinaryIO, Final
 
 import msgspec
 
 from splitbrain.harness.base.errors import StoreError
-from splitbrain.harness.base.passwords import hide
+from splitbrain.harness.base.redaction import redact, redact_report
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 
@@ -67,7 +67,7 @@ class Recorder:
             StoreError: The disk is full or gone.
         """
         now_ns = self._now_ns()
-        op_error = hide(op.error) if isinstance(op.error, str) else op.error
+        op_error = redact(op.error) if isinstance(op.error, str) else op.error
         # This runs once per event, and positional arguments are faster than keywords.
         recorded = Op(
             len(self.events),
@@ -76,7 +76,7 @@ class Recorder:
             op.type,
             op.f,
             op.key,
-            op.value,
+            _redact_fault_value(op.value) if op.process == NEMESIS else op.value,
             op.node,
             op.session,
             op.version,
@@ -131,6 +131,16 @@ class Recorder:
         finally:
             self._file.close()
             self._file = None
+
+
+def _redact_fault_value(value: Any) -> Any:
+    """A fault's evidence, and the reason of an event such as a failed recovery, may quote a server."""
+    if isinstance(value, dict):
+        texts = {name: text for name, text in value.items() if isinstance(text, str)}
+        return value | {
+            name: redact(text) if name == "evidence" else redact_report(text) for name, text in texts.items()
+        }
+    return redact(value) if isinstance(value, str) else value
 
 
 def _make_encodable(op: Op, error: Exception) -> Op:

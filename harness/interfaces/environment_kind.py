@@ -21,9 +21,10 @@ from splitbrain.harness.interfaces.protocols import Simulated
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
     from contextlib import AbstractAsyncContextManager
 
+    from splitbrain.harness.base.ledger import Ledger
     from splitbrain.harness.interfaces.protocols import Cluster, Option
     from splitbrain.harness.interfaces.system import System
     from splitbrain.harness.plan import Setting
@@ -38,6 +39,7 @@ class Environment:
         tell: Receives progress reports while a cluster is prepared; building images takes minutes.
         needs: Which of `faults` the plan uses. What costs time or changes the servers is set up only if it is needed.
         system: What the plan tests, for refusals that depend on it; None without a plan.
+        ledger: The run's undo log, for changes to the user's system; None outside a run.
     """
 
     name: str = ""
@@ -45,6 +47,7 @@ class Environment:
     tell: Tell = staticmethod(say_nothing)
     needs: frozenset[str] = frozenset()
     system: System | None = None
+    ledger: Ledger | None = None
 
     @property
     def faults(self) -> frozenset[str]:
@@ -66,6 +69,13 @@ class Environment:
             InfrastructureError: On entry. It says what could not be provisioned, and what to do about it.
         """
         raise NotImplementedError
+
+    def list_targets(self, options: Mapping[str, Any]) -> Sequence[str]:
+        """Name the user's systems that a run would change; none if it creates its own cluster.
+
+        Before a run, the leftover faults of every ended run that shares one of these names are healed.
+        """
+        return ()
 
     def check_options(self, system: System, options: Mapping[str, Any]) -> None:
         """Raise `PlanError` if the system cannot run with these options, on whichever machine."""
@@ -110,6 +120,7 @@ class CleanupRequest:
         images: Also the images that were built.
         options: The options that the user gave to a remote environment, such as its machines.
         skipped: The environment adds the ids of the runs that it left alone, because they may be alive.
+        report_manual: Gets a message for each leftover that only the user can remove; None keeps these for later.
     """
 
     run_id: str | None
@@ -117,6 +128,7 @@ class CleanupRequest:
     images: bool
     options: Mapping[str, Setting]
     skipped: set[str] = field(default_factory=set)
+    report_manual: Callable[[str], None] | None = None
 
 
 @dataclass(frozen=True)

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Set
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any, Final, Literal, NamedTuple, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, Protocol, runtime_checkable
 
 import msgspec
 
@@ -28,6 +28,9 @@ from splitbrain.harness.interfaces.product_protocol import Image, Members
 from splitbrain.harness.plan.plan import Service
 from splitbrain.harness.plan.script import FileOperation, Trigger
 from splitbrain.harness.randomness.streams import Random, Streams
+
+if TYPE_CHECKING:
+    from splitbrain.harness.base.ledger import Ledger
 
 # ── clients ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -391,6 +394,7 @@ class Cluster:
         net, processes, clocks, disks: The fault interfaces; None where the environment lacks one.
         files: None unless real servers are traced.
         proxy: None unless the plan has faults between clients and servers. The controller sets it.
+        ledger: The run's undo log; None outside a run. The controller sets it.
         members: The nodes as the system sees them, for the whole run; None in the simulation.
         image: What the servers run in; None if the harness did not choose an image.
         upgrade_image: What a rolling upgrade installs; the same as `image` if it installs no other.
@@ -409,6 +413,7 @@ class Cluster:
     disks: Disks | None = None
     files: Files | None = None
     proxy: Proxy | None = None
+    ledger: Ledger | None = None
     members: Members | None = None
     image: Image | None = None
     upgrade_image: Image | None = None
@@ -431,6 +436,14 @@ class Cluster:
     def for_clients(self) -> Cluster:
         """Return the cluster whose addresses clients get: this one, unless there is a proxy."""
         return self if self.proxy is None else self.proxy.cluster
+
+    @property
+    def outlives_run(self) -> bool:
+        """Whether the servers are the user's, so that every change must be recorded in `ledger`."""
+        return self.ledger is not None and bool(self.ledger.targets)
+
+    async def undo_faults(self) -> None:
+        """If the cluster outlives the run, undo all that was done through its fault interfaces, without evidence."""
 
     async def collect_logs(self, folder: Path) -> None:
         """Write every node's logs to `folder/<node>/`. For an unreachable node, write a note instead of raising."""

@@ -21,6 +21,7 @@ from typing import Annotated, Any, Final, Literal, cast
 import msgspec
 
 from splitbrain.harness.base import commands
+from splitbrain.harness.base.redaction import redact
 from splitbrain.harness.history.op import Op, Version
 from splitbrain.harness.history.repeated_names import find_repeated_name
 
@@ -230,7 +231,7 @@ class ClientProgram(asyncio.SubprocessProtocol):
 
 
 def _decode(line: bytearray) -> str:
-    return line[:LOG_LINE_BYTES_MAX].decode(errors="replace").replace("\r", " ").rstrip()
+    return redact(line[:LOG_LINE_BYTES_MAX].decode(errors="replace")).replace("\r", " ").rstrip()
 
 
 def lacks_result(op: Op, answer: ProgramAnswer) -> bool:

@@ -6,25 +6,29 @@ the place of the system's own, as client programs do:
     system = with_url_clients(system, find_url_clients(plan.options), plan)
 
 The servers may hold the user's data. So each run creates one table, topic or range of keys under a new name, works only
-in there, and removes it at the end.
+in there, and removes it at the end. The ledger has its name, so that `cleanup` or the next run can remove it instead.
 """
 
 from __future__ import annotations
 
 import asyncio
+import itertools
+import json
 import logging
 import os
 import re
 import secrets
 from collections.abc import Collection, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 from urllib.parse import parse_qsl, unquote
 
-from splitbrain.harness.base import passwords, registry
+from msgspec.structs import replace
+
+from splitbrain.harness.base import passwords, redaction, registry, shutdown
 from splitbrain.harness.base.blocking_calls import call
-from splitbrain.harness.base.errors import PlanError, SetupError, suggest_name
+from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError, suggest_name
+from splitbrain.harness.base.ledger import Change, LedgerEntry, undo_leftovers
 from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
@@ -51,6 +55,7 @@ WITHOUT_TLS: Final = ("false", "disable", "disabled", "allow", "prefer", "prefer
 """The values of a parameter about TLS that do not demand it, in the spellings of all drivers."""
 RETRY_S: Final = 0.2
 REMOVE_S: Final = 15.0
+TEST_DATA: Final = "test data"
 CALL_S: Final = 5.0
 """The timeout of one request while a run's data is created or removed."""
 
@@ -174,11 +179,14 @@ class UrlClients(System):
         """
         super().__init__()
         self.url = url
+        redaction.add(url.password)
         if _asks_for_tls(url):
             self.why_no_proxy = "with TLS, clients may check the server's name, which a proxy does not have"
         self.data_name = ""
         self.servers: Cluster | None = None
         self._half_prepared: Cluster | None = None  # where `prepare` has failed, perhaps after it created something
+        self._url_text = insert_values(str(options.get(CLIENT.name, "")))
+        self._change: Change | None = None
         self._has_reported_role = False
         known = self.known_parameters
         for name in url.parameters:
@@ -192,7 +200,10 @@ class UrlClients(System):
         return {}
 
     def remove(self, cluster: Members) -> Any:
-        """Remove what `prepare` and the clients have created. It may be a coroutine or a plain function."""
+        """Remove all data under `Members.name`, if there is any. It may be a coroutine or a plain function.
+
+        After a killed run, it is called in another process, without `prepare`.
+        """
 
     async def wait_until_served(self, cluster: Cluster, deadline_s: float) -> None:
         """After the faults, wait for what an open port does not show. Raise `SetupError` at the deadline."""
@@ -216,6 +227,9 @@ class UrlClients(System):
             if address in nodes_by_address:
                 address = cluster.address(nodes_by_address[address])  # a proxy may stand in between
             addresses[node] = address
+        return self._members_at(addresses)
+
+    def _members_at(self, addresses: Mapping[str, tuple[str, int]]) -> Members:
         members = members_at(addresses, self.ports)
         members.formed = True
         members.name = self.data_name
@@ -247,11 +261,18 @@ class UrlClients(System):
         loop = asyncio.get_running_loop()
         self.servers = cluster
         self.data_name = f"splitbrain_{secrets.token_hex(6)}"
+        if cluster.ledger is not None and cluster.outlives_run:
+            self._change = cluster.ledger.add(self._build_entry(cluster))
         give_up_s = deadline_s
         while True:
+            preparing = asyncio.create_task(call(self.prepare, self.members_of(cluster), options))
             try:
-                await call(self.prepare, self.members_of(cluster), options)
-                return
+                await asyncio.shield(preparing)
+                break
+            except asyncio.CancelledError:
+                await asyncio.wait([preparing], timeout=CALL_S)  # or it might create the data after its removal
+                preparing.cancel()
+                raise
             except Exception as error:  # a driver may raise anything
                 reason = _describe(error)
                 is_refused = NOT_ALLOWED.search(reason) is not None
@@ -263,31 +284,61 @@ class UrlClients(System):
             await self.check_servers(cluster)
             await asyncio.sleep(RETRY_S)
 
+        if self._change is not None:
+            await asyncio.to_thread(_remove_data_of_earlier_runs, self._change.entry)
+
+    def _build_entry(self, cluster: Cluster) -> LedgerEntry:
+        addresses = self._fill_in_url(cluster)
+        hosts = ",".join(dict.fromkeys(format_address(*address) for address in addresses.values()))
+        return LedgerEntry(
+            kind=TEST_DATA,
+            name=f"{self.data_name} in {self.url.scheme}://{hosts}/{self.url.path}".removesuffix("/"),
+            remedy=f"drop the table, database, topic, bucket or key prefix {self.data_name}",
+            details={"name": self.data_name, "addresses": json.dumps(addresses)},
+            commands={"url": self._url_text},
+        )
+
     async def end_run(self, *, removes: bool) -> None:
         """Remove the run's data if asked to, and close what the clients share."""
         servers = self.servers or self._half_prepared
+        # Servers that never accepted a request hardly have our data, and no cleanup could log in either.
+        must_remove = self._change is not None and self.servers is not None
         try:
             if removes and servers is not None:
-                async with asyncio.timeout(REMOVE_S):
-                    await self._remove_through_any_node(servers)
-        except Exception as error:  # a driver may raise anything
-            message = "The data of this run, %s, is still on the servers: %s."
-            if self.servers is None:
-                message = "If this run has created %s, it is still on the servers: %s."
-            logging.getLogger("servers").warning(message, self.data_name, _describe(error))
+                await self.remove_data(self._fill_in_url(servers), retries=must_remove)
+        except InfrastructureError as error:
+            if self._change is not None and must_remove:
+                self._change.mark_failed(str(error))
+                return
+            message = "If this run has created %s, it is still on the servers: %s"
+            logging.getLogger("servers").warning(message, self.data_name, error)
         finally:
             self.servers = self._half_prepared = None
             await self.close_clients()
+        if self._change is not None:
+            self._change.mark_undone()
 
-    async def _remove_through_any_node(self, servers: Cluster) -> None:
-        """Call `remove` with each node in the first place, until it succeeds. Raises the last error."""
-        members = self.members_of(servers)
-        for _ in members.nodes[1:]:
-            with suppress(Exception):  # a driver may raise anything
-                await call(self.remove, members)
+    async def remove_data(self, addresses: Mapping[str, tuple[str, int]], *, retries: bool) -> None:
+        """Call `remove` with each node in the first place, until it succeeds.
+
+        Args:
+            retries: Whether to keep trying for `REMOVE_S`, since the servers may be restarting.
+
+        Raises:
+            InfrastructureError: The last error.
+        """
+        members = self._members_at(addresses)
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + min(REMOVE_S, shutdown.get_time_left_s() / 2)
+        for attempt in itertools.count(1):
+            try:
+                await asyncio.wait_for(call(self.remove, members), max(deadline_s - loop.time(), RETRY_S))
                 return
+            except Exception as error:  # a driver may raise anything
+                if loop.time() >= deadline_s or (attempt >= len(members.nodes) and not retries):
+                    raise InfrastructureError(f"{_describe(error)}.") from error
             members.nodes = (*members.nodes[1:], members.nodes[0])
-        await call(self.remove, members)
+            await asyncio.sleep(RETRY_S)
 
     def _fill_in_url(self, servers: Cluster) -> dict[str, tuple[str, int]]:
         """Return the address that the URL names for each node that clients call. Several hosts take turns."""
@@ -305,8 +356,40 @@ class UrlClients(System):
         return addresses
 
 
+def remove_test_data(entry: LedgerEntry) -> bool:
+    """The ledger's undo function for a run's table, topic or keys. Raises `SplitbrainError` if they may be left."""
+    redaction.add_text(entry.commands["url"])
+    clients = find_url_clients({CLIENT.name: entry.commands["url"]})
+    assert clients is not None
+    clients.data_name = entry.details["name"]
+
+    async def remove() -> None:
+        try:
+            await clients.remove_data(json.loads(entry.details["addresses"]), retries=True)
+        finally:
+            await clients.close_clients()
+
+    asyncio.run(remove())
+    return True
+
+
+def _remove_data_of_earlier_runs(own: LedgerEntry) -> None:
+    """Remove what killed runs left under the same URL. Unlike `cleanup`, this run has credentials and addresses."""
+    stored_url = redaction.redact_command(own.commands["url"])
+
+    def is_wanted(change: Change) -> bool:
+        return change.entry.commands.get("url") == stored_url and change.affects(own.targets)
+
+    def amend(entry: LedgerEntry) -> LedgerEntry:
+        details = {**own.details, "name": entry.details["name"]}
+        return replace(entry, details=details, commands=own.commands, lacks_credentials=False)
+
+    for change in undo_leftovers(is_wanted, amend=amend):
+        logging.getLogger("cleanup").warning("%s", f"Cleaned up {change}.")
+
+
 def _describe(error: Exception) -> str:
-    text = " ".join(str(error).split()).rstrip(".")
+    text = " ".join(redaction.redact(str(error)).split()).rstrip(".")
     return f"{type(error).__name__}: {text}"[:400] if text else type(error).__name__
 
 

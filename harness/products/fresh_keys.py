@@ -9,12 +9,21 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from splitbrain.harness.base.ledger import MANUAL, LedgerEntry
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.scans import SCANS
-from splitbrain.harness.interfaces.protocols import Client
+from splitbrain.harness.interfaces.protocols import Client, Cluster
 
 UNSUPPORTED: Final = frozenset({"watch", "poll"})
 """Operations whose values and answers name keys. `FreshKeys` does not rename those."""
+
+
+def record_key_prefix(cluster: Cluster, prefix: str, *, has_own_client: bool) -> None:
+    """Record that a run is about to write keys with this prefix, if any, to a cluster that outlives it."""
+    if prefix and cluster.ledger is not None and cluster.outlives_run:
+        name = f"the keys that begin with {prefix} in {' and '.join(cluster.ledger.targets)}"
+        remedy = "delete them" if has_own_client else "delete them, and any table, topic or bucket named splitbrain"
+        cluster.ledger.add(LedgerEntry(MANUAL, name, remedy))
 
 
 class FreshKeys:

@@ -21,7 +21,7 @@ from urllib.parse import quote, urlsplit
 
 from msgspec.structs import replace
 
-from splitbrain.harness.base import passwords, registry
+from splitbrain.harness.base import redaction, registry
 from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.answers import MALFORMED
@@ -31,6 +31,7 @@ from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.products.client_programs import NamesOperations, format_address
 from splitbrain.harness.products.client_urls import ClientUrl, UrlClients
+from splitbrain.harness.products.fresh_keys import record_key_prefix
 from splitbrain.harness.products.http import CUT_OFF, open_pool, send_request
 from splitbrain.harness.products.http_requests import (
     OPTIONS,
@@ -77,6 +78,7 @@ class HttpByUrl(UrlClients):
         api: The requests of the plan.
         change: The operation that changes the keys of the plan's workload, such as "append".
         takes_null: Whether a compare-and-set from null creates a key. The trial finds that out.
+        trial_prefix: How the keys of the trial begin.
     """
 
     options = OPTIONS
@@ -89,6 +91,8 @@ class HttpByUrl(UrlClients):
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
         super().__init__(url, options)
+        redaction.add(_encode_login(url))
+        self.trial_prefix = f"trial-{secrets.token_hex(3)}"
         self.ports = {"client": USUAL_PORTS[url.scheme]}
         declared = [f for f in WORKLOADS if f in list_declared(options)]
         if declared == ["increment"] and not (options.get("http_read") or options.get("http_read_counter")):
@@ -110,6 +114,7 @@ class HttpByUrl(UrlClients):
     async def begin_run(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
         """Wait until the service reads, and try each request."""
         self.servers = cluster
+        record_key_prefix(cluster, self.trial_prefix, has_own_client=True)
         await Trial(self, cluster, deadline_s).run(tries_changes=True, tries_cas=self._has_cas)
 
     async def wait_until_served(self, cluster: Cluster, deadline_s: float) -> None:
@@ -158,7 +163,7 @@ class HttpClient:
             return self._complete(op, request, status, answer, node)
         except AnswerShapeError as error:
             flag = format_flag(request.option)
-            return op.info(f"{MALFORMED}{flag} got {self._quote(repr(answer), request)}, but {error}", node=node)
+            return op.info(f"{MALFORMED}{flag} got {_quote(repr(answer))}, but {error}", node=node)
 
     async def close(self) -> None:
         """Close the connections, once the request that is under way has ended."""
@@ -181,14 +186,9 @@ class HttpClient:
         reply: tuple[int, Any] = await call(send, threads=self._thread)
         return reply
 
-    def _quote(self, answer: str, request: Request) -> str:
-        """Shorten an answer for an error. It may echo the request, and half a password would not be found later."""
-        sent = [*request.list_variable_values(), _encode_login(self._service.url)]
-        return passwords.hide(answer, also=[text for text in sent if text])[:QUOTE_MAX]
-
     def _complete(self, op: Op, request: Request, status: int, answer: Any, node: str) -> Op:
         api = self._api
-        error = f"http-{status}" if answer in (None, CUT_OFF) else f"http-{status}: {self._quote(str(answer), request)}"
+        error = f"http-{status}" if answer in (None, CUT_OFF) else f"http-{status}: {_quote(str(answer))}"
         if answer is CUT_OFF and status in api.done and (op.f == "read" or request.place):
             reason = "cut-off: the answer has no Content-Length, and ended before its value"
             return op.fail(reason, node=node) if op.f == "read" else op.info(reason, node=node)
@@ -210,7 +210,7 @@ class HttpClient:
         if request.place and not _require(bool, "true or false", find_value(answer, request.place)):
             if op.f == "cas":
                 return op.fail("mismatch", node=node)
-            return op.info(f"unconfirmed: {self._quote(str(answer), request)}", node=node)
+            return op.info(f"unconfirmed: {_quote(str(answer))}", node=node)
         return op.ok(node=node)
 
     def _read_value(self, answer: Any, request: Request) -> Any:
@@ -223,6 +223,11 @@ class HttpClient:
         if isinstance(value, dict | list):
             raise AnswerShapeError("that is not a single value: say where the value is, as in `-> data.value`")
         return value if empty is None else _require(int, "a whole number", value)
+
+
+def _quote(response: str) -> str:
+    """Shorten a response for an error. It may echo the request's credentials."""
+    return redaction.redact(response)[:QUOTE_MAX]
 
 
 def _encode_login(url: ClientUrl) -> str:
@@ -272,7 +277,7 @@ class Trial:
         """Make attempts until one is served, each with a new key, and at the next node: some may be followers."""
         while True:
             try:
-                return await attempt(f"trial-{secrets.token_hex(6)}")
+                return await attempt(self._service.trial_prefix + secrets.token_hex(3))
             except _NotServedError as error:
                 if asyncio.get_running_loop().time() >= self._deadline_s:
                     raise SetupError(f"The service did not serve in time: {error}.") from error

@@ -88,11 +88,6 @@ class Request:
     headers: Mapping[str, str]
     place: str
 
-    def list_variable_values(self) -> list[str]:
-        """Return what its `${VARIABLES}` stand for. No run may store these."""
-        text = " ".join([self.path, self.body, *self.headers.values()])
-        return [os.environ[match["variable"]] for match in PLACEHOLDER.finditer(text) if match["variable"]]
-
     def fill_in(self, values: Mapping[str, str]) -> tuple[str, bytes | None, dict[str, str]]:
         """Return the path, the body and the headers, with these texts for the placeholders, by name."""
         path = _fill_in(self.path, {name: quote(text, safe="") for name, text in values.items()})

@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from splitbrain.harness.base.redaction import redact
+
 
 @contextmanager
 def logging_to(file: Path, show_warning: Callable[[str], None] | None = None) -> Iterator[None]:
@@ -58,9 +60,9 @@ class _FirstTracebacks(logging.Formatter):
         kind = (record.name, type(error))
         if error is None or kind not in self._seen:
             self._seen.add(kind)
-            return super().format(record)
+            return redact(super().format(record))
         brief = logging.makeLogRecord({**vars(record), "exc_info": None, "exc_text": None})
-        return f"{super().format(brief)} ({type(error).__name__}: {error})"
+        return redact(f"{super().format(brief)} ({type(error).__name__}: {error})")
 
 
 class _FirstWarnings(logging.Handler):

@@ -35,7 +35,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, Run
-from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError, StoreError
+from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError, SplitbrainError, StoreError
 from splitbrain.harness.faults.blind_spots import describe_blind_spot, describe_blind_spots
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.client_proxy import ClientProxy
@@ -64,14 +64,14 @@ from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation, PlannedFault
 from splitbrain.harness.products.client_urls import is_program
-from splitbrain.harness.products.fresh_keys import UNSUPPORTED, FreshKeys
+from splitbrain.harness.products.fresh_keys import UNSUPPORTED, FreshKeys, record_key_prefix
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.audit import Auditor, can_audit
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
 from splitbrain.harness.runs.default_faults import without_clock_faults
 from splitbrain.harness.runs.driver import Controls, Driver
 from splitbrain.harness.runs.interpreter import Interpreter
-from splitbrain.harness.runs.kept_files import copy_folders
+from splitbrain.harness.runs.kept_files import copy_folders, storing_redacted
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.quiet_period import ask_node, wait_until_caught_up
 from splitbrain.harness.runs.server_watch import ServerWatch, any_final_read_succeeded
@@ -226,6 +226,7 @@ class Controller:
         self._enter_phase("provision")
         cluster_context = self.environment.cluster(self.system, self.plan.node_names(), self.settings, self.run.run_id)
         async with _provision_with_deadlines(cluster_context) as cluster, self._proxy_clients(cluster):
+            cluster.ledger = self.environment.ledger
             try:
                 with _reporting_full_disk(cluster):
                     await self._test_cluster(cluster, streams, stop)
@@ -243,6 +244,7 @@ class Controller:
     async def _test_cluster(self, cluster: Cluster, streams: Streams, stop: asyncio.Event) -> None:
         """Run the phases from "set up" to "final reads"."""
         self._enter_phase("set up")
+        record_key_prefix(cluster, self._choose_key_prefix(cluster), has_own_client="client" in self.plan.options)
         script = self._build_fault_script(streams)
         servers = ServerWatch(self.system, cluster, self.plan.list_own_faults())
         election_pattern = self.system.events.get(ELECTED, "") if script.follows_system else ""
@@ -264,9 +266,7 @@ class Controller:
 
         holders = Holders(lambda process: _find_home_node(self.plan, process % self.plan.concurrency))
         head_start_s = HEAD_START_S if self._clients_rush_at_faults(script) else 0.0
-        fault_nemesis = FaultNemesis(
-            self.plan, faults, cluster, leaders.cluster_status, holders.node, head_start_s, self.run.run_id
-        )
+        fault_nemesis = FaultNemesis(self.plan, faults, cluster, leaders.cluster_status, holders.node, head_start_s)
         first_leader = None
         if _has_triggers(faults):
             first_leader = await self.system.find_clients().leader(cluster)
@@ -296,9 +296,8 @@ class Controller:
         )
         try:
             await self._begin_upgrade(parts, skips_clocks=bool(why_no_clocks))
-            with fault_nemesis.at_end:
-                async with self._follow_leader(parts):
-                    await self._run_workload(parts, first_leader, stop)
+            async with self._follow_leader(parts):
+                await self._run_workload(parts, first_leader, stop)
             servers.begin_recovery()
             async with servers.finding_dead() if self._is_real else nullcontext():
                 final_index = await self._recover_and_read(parts)
@@ -316,6 +315,7 @@ class Controller:
                 self._close_history(recorder)  # before any wait, which a signal could cancel
             finally:
                 await interpreter.close()
+                await fault_nemesis.undo()
             self.problems.extend(interpreter.problems)
             for problem in interpreter.problems:
                 self.run.log("problem", text=problem)
@@ -756,14 +756,14 @@ class Controller:
 
     async def _collect_logs(self, cluster: Cluster) -> None:
         self._enter_phase("collect logs")
-        folder = self.run.path / "nodes"
         deadline_s = ABANDONED_LOGS_S if self.abandoned else DEADLINES_S["collect logs"]
         try:
-            async with asyncio.timeout(deadline_s):
-                await cluster.collect_logs(folder)
-                if self.system.kept_folders and cluster.members is not None:
-                    await copy_folders(cluster.members.nodes, self.system.kept_folders, folder)
-        except (InfrastructureError, OSError, TimeoutError) as error:  # must not hide an error of the run itself
+            with storing_redacted(self.run) if self._is_real else nullcontext(self.run.path / "nodes") as folder:
+                async with asyncio.timeout(deadline_s):
+                    await cluster.collect_logs(folder)
+                    if self.system.kept_folders and cluster.members is not None:
+                        await copy_folders(cluster.members.nodes, self.system.kept_folders, folder)
+        except (SplitbrainError, OSError, TimeoutError) as error:  # must not hide an error of the run itself
             self.run.log("logs-missing", reason=str(error) or type(error).__name__)
 
     # ── clients ──────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -13,8 +13,8 @@ Limits: `execute` must run in the main thread of a process, because it handles C
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Literal
@@ -23,15 +23,14 @@ import msgspec
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import passwords, shutdown, system_files
-from splitbrain.harness.base.errors import BudgetError, HistoryError, SplitbrainError, StoreError
-from splitbrain.harness.environments.ledger import temporary_folder
+from splitbrain.harness.base import redaction, shutdown, system_files
+from splitbrain.harness.base.errors import BudgetError, HistoryError, SplitbrainError
+from splitbrain.harness.base.ledger import FAULT_KINDS, MANUAL, Ledger, temporary_folder, undo_leftovers
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.faults.catalogue import list_facts
 from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.judging.run_facts import Failure
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs.client_logs import logging_to
 from splitbrain.harness.runs.controller import Controller, UnreachableClockError
@@ -40,6 +39,7 @@ from splitbrain.harness.runs.early_stop import watch_for_violation
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.own_faults import declare_own_faults
+from splitbrain.harness.runs.plan_secrets import register_secrets
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly, limit_processor_time
 from splitbrain.harness.runs.promises import judges_sessions
 from splitbrain.harness.runs.read_back import read_and_judge, result_of_failure
@@ -80,6 +80,7 @@ def execute(
     """
     folder.mkdir(parents=True, exist_ok=True)
     run = Run(folder)
+    _register_secrets(test)
     declare_own_faults(test.plan)  # another plan of this process may use the same names
     if test.plan.nemesis:
         run.write(FAULTS_FILE, encode_facts(list_facts(test.plan)))
@@ -103,7 +104,7 @@ def execute(
         ends_at_exit=ends_at_exit,
         driver=driver,
     )
-    with _hiding_passwords(test, run), watch_for_violation(test, run.history_path) as find_violation:
+    with watch_for_violation(test, run.history_path) as find_violation:
         controller.find_violation = find_violation
         failure = _run_controller(controller, processor_limit_s)
     test = replace(test, plan=controller.plan)  # the controller may have removed clock faults, or taken the driver's
@@ -143,8 +144,8 @@ def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record
 
 def judge_remains(test: Test, run: Run, reason: str, observers: Sequence[Observer] = ()) -> FinishedRun:
     """Judge the history of a run whose process died for this reason. A violation stands; otherwise the run failed."""
-    with _hiding_passwords(test, run):  # the dead process did not get to clean its logs
-        failure = Failure("infrastructure", passwords.hide(reason))
+    _register_secrets(test)
+    failure = Failure("infrastructure", redaction.redact(reason))
     return _judge(test, run, failure, observers)
 
 
@@ -156,48 +157,13 @@ def scratch_folder(*, in_memory: bool = True) -> AbstractContextManager[Path]:
     return temporary_folder()
 
 
-@contextmanager
-def _hiding_passwords(test: Test, run: Run) -> Iterator[None]:
-    """Keep passwords out of errors during the block, and remove them from the logs before any report quotes those."""
-    hidden = _find_secret_passwords(test.plan)
-    with passwords.hiding(hidden):
-        try:
-            yield
-        finally:
-            if hidden or not test.environment.is_simulated:  # every real cluster gets a password from us
-                _clean_logs(run, has_users_passwords=bool(hidden))
-
-
-def _find_secret_passwords(plan: Plan) -> list[str]:
-    """Return the plan's passwords, except those that are an ordinary word which the plan also shows openly.
-
-    A password such as "postgres" may also be the name of a user or a program. It is then no secret.
-    """
-    public_values = [plan.system, *plan.masked().options.values()]
-    public_text = " ".join(str(value) for value in public_values)
-    commands = [command for own in plan.list_own_faults().values() for command in own.list_commands().values()]
-    in_variables = [passwords.find_variable_passwords(str(text)) for text in [*plan.options.values(), *commands]]
-    secrets = []
-    for option_passwords in [*plan.find_passwords().values(), plan.find_fault_passwords(), *in_variables]:
-        for password in option_passwords:
-            is_ordinary_word = len(password) >= passwords.SHORTEST and not passwords.is_distinctive(password)
-            if not is_ordinary_word or password not in public_text:
-                secrets.append(password)
-    return secrets
-
-
-def _clean_logs(run: Run, *, has_users_passwords: bool) -> None:
-    """Remove the passwords that are being hidden from every log of the run."""
-    for path in run.path.rglob("*.log"):
-        name = str(path.relative_to(run.path))
-        data = run.read_optional(name)
-        if not has_users_passwords and passwords.OUR_PREFIX.encode() not in data:
-            continue
-        text = data.decode(errors="surrogateescape")
-        cleaned = "".join(passwords.hide(line) for line in text.splitlines(keepends=True))
-        if cleaned != text:
-            with suppress(StoreError):  # a full disk must not cost the verdict
-                run.write(name, cleaned.encode(errors="surrogateescape"))
+def _register_secrets(test: Test) -> None:
+    """Drivers, client programs, servers and the commands of faults inherit this process's variables."""
+    register_secrets(test.plan)
+    if not test.environment.is_simulated:
+        redaction.add_environment(os.environ)
+        public_values = [test.plan.system, *test.plan.masked().options.values(), *test.system.events.values()]
+        redaction.mark_public(" ".join(map(str, public_values)))
 
 
 def _run_controller(controller: Controller, processor_limit_s: float | None) -> Failure | None:
@@ -205,13 +171,14 @@ def _run_controller(controller: Controller, processor_limit_s: float | None) -> 
 
     def warn(text: str) -> None:
         for observer in controller.observers:
-            observer.on_warning(passwords.hide(text))
+            observer.on_warning(redaction.redact(text))
 
     error: BaseException | None = None
     with logging_to(controller.run.path / "clients.log", warn), limit_processor_time(processor_limit_s) as limit:
         try:
             controller.environment.preflight(controller.system)
-            controller.execute()
+            with _undoing_changes(controller, warn):
+                controller.execute()
         except (UnsupportedWorkloadError, UnreachableClockError) as mistake:
             controller.run.log("failed", reason=str(mistake))
             raise
@@ -227,7 +194,7 @@ def _run_controller(controller: Controller, processor_limit_s: float | None) -> 
     # If the clean-up failed too, a note of the error says what was left behind.
     notes = getattr(error, "__notes__", [])
     reason = " ".join([failure.reason, *notes])
-    failure = failure._replace(reason=passwords.hide(reason))
+    failure = failure._replace(reason=redaction.redact(reason))
     controller.run.log("failed", reason=failure.reason)
 
     # The error's frames keep the aborted tasks alive. Free them now, while their warnings are suppressed.
@@ -236,6 +203,30 @@ def _run_controller(controller: Controller, processor_limit_s: float | None) -> 
         error.__context__ = None
         error.__cause__ = None
     return failure
+
+
+@contextmanager
+def _undoing_changes(controller: Controller, warn: Callable[[str], None]) -> Iterator[None]:
+    """Heal the faults that earlier runs left in the same target, and open the run's ledger.
+
+    Raises:
+        UndoError: On entry or on exit, a change could not be undone.
+    """
+    environment = controller.environment
+    targets = environment.list_targets(controller.settings)
+    if targets:
+        for change in undo_leftovers(lambda change: change.entry.kind in FAULT_KINDS and change.affects(targets)):
+            warn(f"Cleaned up {change}.")
+    with Ledger(controller.run.run_id, targets) as ledger:
+        environment.ledger = ledger
+        try:
+            yield
+        finally:
+            for change in ledger.list_changes([MANUAL]):
+                warn(change.describe_manual_undo())
+                controller.run.log("leftover", text=change.describe_manual_undo())
+                if not controller.interrupt_count and not change.failure:  # else `cleanup` reports it once more
+                    change.mark_undone()
 
 
 def _classify_error(error: BaseException) -> Failure:

@@ -1,15 +1,18 @@
-"""Copies the folders that a system names in `kept_folders` from its nodes into the run."""
+"""Copies files from the nodes into the run: their logs, and the folders that a system names in `kept_folders`."""
 
 from __future__ import annotations
 
 import asyncio
 import base64
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError
+from splitbrain.harness.base.ledger import temporary_folder
 from splitbrain.harness.interfaces.product_protocol import Node
 
 SIZE_MAX: Final = "16M"
@@ -19,6 +22,21 @@ PIECE_BYTES: Final = 2 << 20
 """How much of a file one command sends. In Base64, that must stay below the 4 MiB of output that SSH keeps."""
 SEND_PIECE: Final = 'dd if="$1" bs="$2" skip="$3" count=1 2>/dev/null | base64'
 """A shell script. Its arguments are the file, the size of a piece, and the piece's index."""
+
+
+@contextmanager
+def storing_redacted(run: Run) -> Iterator[Path]:
+    """Yield a private temporary folder, and afterwards store its files in the run's `nodes/`, without secrets.
+
+    So the run directory never holds a log as the server wrote it, even if the harness is killed.
+    """
+    with temporary_folder() as folder:
+        try:
+            yield folder
+        finally:
+            for path in sorted(folder.rglob("*")):
+                if path.is_file() and not path.is_symlink():
+                    run.write(f"nodes/{path.relative_to(folder)}", path.read_bytes(), is_external=True)
 
 
 async def copy_folders(nodes: Sequence[Node], folders: Sequence[str], target: Path) -> None:

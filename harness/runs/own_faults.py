@@ -7,14 +7,16 @@
 `declare_own_faults` makes each a `FaultKind` that is found by its name, like any other. The commands are always those
 of the run's own plan.
 
-The lifting command is written to a ledger before the fault is injected, and removed once it has succeeded. So it
-runs however the run ends, or else in `splitbrain cleanup`.
+The lifting command is written to the ledger before the fault is injected, and removed once it has succeeded and
+`prove` fails. So it runs however the run ends, or else in `splitbrain cleanup` or the next run.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 import re
+import shlex
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import replace
@@ -23,8 +25,8 @@ from typing import Final, get_args
 
 from splitbrain.harness.base import commands, registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, suggest_name
+from splitbrain.harness.base.ledger import Change, LedgerEntry
 from splitbrain.harness.base.shell import ShellCommand
-from splitbrain.harness.environments.ledger import Ledger, LiftingCommand
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
 from splitbrain.harness.faults.schedule.episodes import EPISODES
 from splitbrain.harness.faults.targets import ClusterView, validate
@@ -117,9 +119,7 @@ class CommandFault:
         self._context = context
         self._members = context.cluster.members
         self._own = context.plan.list_own_faults()[context.kind]
-        self._ledger: Ledger | None = None
-        self._lifts: list[str] = []
-        self._proofs: list[str] = []
+        self._changes: list[Change] = []
 
     def choose_targets(self) -> Nodes:
         """Return the nodes to hit; none if the command is the same for all, and the plan does not say whom it hits."""
@@ -140,30 +140,24 @@ class CommandFault:
     async def inject(self, nodes: Nodes) -> Evidence:
         own = self._own
         deadline_s = asyncio.get_running_loop().time() + own.timeout_s
-        self._lifts = self._fill(own.lift, nodes)
-        self._proofs = self._fill(own.prove, nodes) if own.prove else []
-        self._write_ledger()
-        if failure := await _run_all(self._fill(own.inject, nodes), deadline_s, dies_with_us=True):
+        self._record_changes(nodes)
+        if failure := await _run_all(self._fill(own.inject, nodes), deadline_s):
             return Evidence(f"`inject` {failure}", proven=False)
         if not own.prove:
             text = "`inject` succeeded; the plan has no `prove`"
             return Evidence(text, proven=True, figures={WITHOUT_PROOF: True})
-        if failure := await _await_proofs(self._proofs, deadline_s, lambda status: status == 0):
+        if failure := await _await_proofs(self._fill(own.prove, nodes), deadline_s, lambda status: status == 0):
             return Evidence(f"`inject` succeeded, but after {own.timeout_s:g} s `prove` {failure}", proven=False)
         return Evidence("`inject` and `prove` succeeded", proven=True)
 
     async def lift(self, nodes: Nodes) -> Evidence:
-        """Raises `InfrastructureError` if the command fails, so that the fault stays active and is lifted again."""
-        own = self._own
-        deadline_s = asyncio.get_running_loop().time() + own.timeout_s
-        if failure := await _run_all(self._lifts, deadline_s, dies_with_us=False):
-            raise InfrastructureError(f"`lift` of the fault {self._context.kind} {failure}.")
-        if self._ledger is not None:
-            self._ledger.discard()
-        if not own.prove:
+        """Raises `UndoError` if that fails, so that the fault stays active and is lifted again.
+
+        The commands run on threads, so cancelling the run does not cut them short.
+        """
+        await asyncio.gather(*(asyncio.to_thread(change.undo) for change in self._changes))
+        if not self._own.prove:
             return Evidence("`lift` succeeded", proven=True)
-        if failure := await _await_proofs(self._proofs, deadline_s, lambda status: status not in (0, *CANNOT_RUN)):
-            return Evidence(f"`lift` succeeded, but after {own.timeout_s:g} s `prove` {failure}", proven=False)
         return Evidence("`lift` succeeded, and `prove` no longer does", proven=True)
 
     def _fill(self, command: str, nodes: Nodes) -> list[str]:
@@ -172,28 +166,63 @@ class CommandFault:
         chosen = [members[node] for node in nodes] or members.nodes[:1]
         return list(dict.fromkeys(fill_placeholders(command, node, members.nodes) for node in chosen))
 
-    def _write_ledger(self) -> None:
-        context = self._context
-        self._ledger = context.at_end.enter_context(Ledger(context.run_id))
-        for text in self._lifts:
-            command = LiftingCommand(text=text, folder=str(Path.cwd()), timeout_s=self._own.timeout_s)
-            self._ledger.add("fault", context.kind, command)
+    def _record_changes(self, nodes: Nodes) -> None:
+        """Add one entry for each distinct lifting command, with the proofs of the nodes that it heals."""
+        own = self._own
+        ledger = self._context.cluster.ledger
+        assert ledger is not None
+        folder = str(Path.cwd())
+        variables = [name for name in re.findall(r"\$\{?(\w+)", f"{own.lift} {own.prove}") if name in os.environ]
+        details = {"folder": folder, "timeout_s": str(own.timeout_s), "variables": " ".join(variables)}
+        for lift in self._fill(own.lift, nodes):
+            healed = [node for node in nodes if self._fill(own.lift, [node]) == [lift]]
+            proofs = self._fill(own.prove, healed) if own.prove else []
+            texts = {"lift": lift} | {f"prove {number}": proof for number, proof in enumerate(proofs)}
+            remedy = f"cd {shlex.quote(folder)} && {lift}"
+            self._changes.append(ledger.add(LedgerEntry("fault", self._context.kind, remedy, details, texts)))
 
 
-async def _run_all(texts: list[str], deadline_s: float, *, dies_with_us: bool) -> str:
+def lift_fault(entry: LedgerEntry) -> bool:
+    """The ledger's undo function for a fault: run its `lift`, and wait until its `prove` fails.
+
+    Raises:
+        InfrastructureError: The fault may still be in effect.
+    """
+    for name in entry.details["variables"].split():
+        if name not in os.environ:  # the command would act on something else
+            raise InfrastructureError(f"`lift` needs the variable ${name}, which is not set.")
+    lift, *proofs = entry.commands.values()
+    folder = entry.details["folder"]
+    timeout_s = float(entry.details["timeout_s"])
+
+    async def run_commands() -> None:
+        deadline_s = asyncio.get_running_loop().time() + timeout_s
+        status, description = await _run(lift, deadline_s, folder, dies_with_us=False)
+        if status != 0:
+            raise InfrastructureError(f"`lift` {description}.")
+        if failure := await _await_proofs(proofs, deadline_s, lambda status: status != 0, folder):
+            raise InfrastructureError(f"`lift` succeeded, but after {timeout_s:g} s `prove` {failure}.")
+
+    asyncio.run(run_commands())
+    return True
+
+
+async def _run_all(texts: list[str], deadline_s: float) -> str:
     """Run commands side by side, and say how the first one failed; "" if all succeeded."""
-    results = await asyncio.gather(*(_run(text, deadline_s, dies_with_us=dies_with_us) for text in texts))
+    results = await asyncio.gather(*(_run(text, deadline_s, None, dies_with_us=True) for text in texts))
     return next((description for status, description in results if status != 0), "")
 
 
-async def _await_proofs(texts: list[str], deadline_s: float, is_expected: Callable[[int], bool]) -> str:
+async def _await_proofs(
+    texts: list[str], deadline_s: float, is_expected: Callable[[int], bool], folder: str | None = None
+) -> str:
     """Repeat each command until its exit status is the expected one. Say how one ended instead; "" if none did."""
     loop = asyncio.get_running_loop()
 
     async def repeat(text: str) -> str:
         last_description = ""
         while True:
-            status, description = await _run(text, deadline_s, dies_with_us=True)
+            status, description = await _run(text, deadline_s, folder, dies_with_us=True)
             if status is None:
                 return last_description or description
             if is_expected(status):
@@ -207,14 +236,15 @@ async def _await_proofs(texts: list[str], deadline_s: float, is_expected: Callab
     return next(filter(None, failures), "")
 
 
-async def _run(text: str, deadline_s: float, *, dies_with_us: bool) -> tuple[int | None, str]:
+async def _run(text: str, deadline_s: float, folder: str | None, *, dies_with_us: bool) -> tuple[int | None, str]:
     """Return a command's exit status, or None if it was killed at the deadline, and a clause about its end.
 
     Args:
+        folder: Its working directory; None for that of this process.
         dies_with_us: Whether it is killed if this process is. An injection must not finish after `cleanup` has run.
     """
     loop = asyncio.get_running_loop()
-    with ShellCommand(text) as command, ExitStack() as stack:
+    with ShellCommand(text, folder) as command, ExitStack() as stack:
         if dies_with_us:
             watchdog = commands.start_watchdog('kill -s KILL -- "-$1"', str(command.process.pid))
             stack.callback(commands.cancel_watchdog, watchdog)

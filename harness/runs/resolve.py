@@ -66,6 +66,7 @@ from splitbrain.harness.runs.default_faults import (
     with_default_faults,
 )
 from splitbrain.harness.runs.own_faults import check_own_faults, declare_own_faults
+from splitbrain.harness.runs.plan_secrets import register_secrets
 from splitbrain.harness.runs.upgrade import check_upgrade
 
 if TYPE_CHECKING:
@@ -265,6 +266,7 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
     Raises:
         PlanError: A field or a name is unknown, or a field has the wrong type.
     """
+    register_secrets(plan if isinstance(plan, Plan) else build_plan(plan))  # before any error can quote the plan
     if isinstance(plan, Plan):
         system = _require_subclass(system or registry.load("systems", plan.system), System)
     else:

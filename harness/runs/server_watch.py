@@ -17,7 +17,7 @@ import msgspec
 from splitbrain.checkers.health.exits import find_excuse, may_stay_down
 from splitbrain.checkers.health.refusals import may_end_writes
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import passwords
+from splitbrain.harness.base import redaction
 from splitbrain.harness.base.errors import InfrastructureError, SetupError, StoreError
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.audits import Audit
@@ -151,7 +151,7 @@ class ServerWatch:
         if recent_exits:
             last = max(recent_exits, key=lambda server_exit: server_exit.noticed_s)
             reason += f" {last.node} last exited with code {last.code}: {last.last_lines.rstrip('.')}."
-        self._overruns.append(Overrun(limit=limit, detail=passwords.hide(reason)))
+        self._overruns.append(Overrun(limit=limit, detail=redaction.redact(reason)))
 
     @property
     def restart_s(self) -> float:
@@ -345,7 +345,7 @@ class ServerWatch:
         warning_s = loop.time() + self._system.lifecycle.recovery.seconds
         while not is_in_vain() and (stalled := await self._system.find_stalled(self._cluster)):
             if loop.time() >= deadline_s:
-                self._stalled = passwords.hide(stalled)
+                self._stalled = redaction.redact(stalled)
                 return
             if loop.time() >= warning_s:
                 left_s = deadline_s - loop.time()
@@ -398,7 +398,7 @@ class ServerWatch:
             self._note_last_lines(node)
 
     def _note_last_lines(self, node: str) -> None:
-        self._last_lines[node] = passwords.hide(quote_log(self._cluster.log_tail(node)))
+        self._last_lines[node] = redaction.redact(quote_log(self._cluster.log_tail(node)))
 
     def _with_history_times(self, server_exit: ServerExit) -> ServerExit:
         def to_history_time(loop_time_s: float) -> float:
@@ -407,8 +407,8 @@ class ServerWatch:
         back_s = None if server_exit.back_s is None else to_history_time(server_exit.back_s)
         return msgspec.structs.replace(
             server_exit,
-            last_lines=passwords.hide(server_exit.last_lines),
-            reason=passwords.hide(server_exit.reason),
+            last_lines=redaction.redact(server_exit.last_lines),
+            reason=redaction.redact(server_exit.reason),
             started_s=to_history_time(server_exit.started_s),
             noticed_s=to_history_time(server_exit.noticed_s),
             back_s=back_s,

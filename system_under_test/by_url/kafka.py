@@ -68,4 +68,8 @@ class KafkaByUrl(UrlClients, Kafka):
     def remove(self, cluster: sb.Members) -> None:
         """Kafka drops a group once it has no members, and no offsets in a topic that exists."""
         admin = AdminClient(connection_settings(cluster))
-        admin.delete_topics([cluster.name], request_timeout=CALL_S)[cluster.name].result()
+        try:
+            admin.delete_topics([cluster.name], request_timeout=CALL_S)[cluster.name].result()
+        except KafkaException as error:
+            if error.args[0].code() != KafkaError.UNKNOWN_TOPIC_OR_PART:
+                raise

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 from msgspec.structs import replace
+from nats.js.errors import NotFoundError
 
 from splitbrain.harness import products as sb
 from splitbrain.harness.products.client_urls import CALL_S, UrlClients
@@ -41,7 +43,8 @@ class NatsByUrl(UrlClients, Nats):
 
     async def remove(self, cluster: sb.Members) -> None:
         async with await dial(cluster.nodes[0]) as connection:
-            await connection.jetstream(timeout=CALL_S).delete_key_value(cluster.name)
+            with suppress(NotFoundError):
+                await connection.jetstream(timeout=CALL_S).delete_key_value(cluster.name)
 
 
 async def _ignore(_error: Exception) -> None:

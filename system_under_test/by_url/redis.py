@@ -157,11 +157,8 @@ class RedisByUrl(UrlClients, sb.KeyValue):
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
         """Find out whether the servers are in cluster mode, and see that they take a write."""
-        self.announced = {}
+        self.announced = _ask_for_announced_addresses(cluster)
         self.used_keys = set()
-        for node in cluster.nodes:
-            if address := _ask_for_announced_address(node):
-                self.announced[address] = node.name
         with closing(self.connect(cluster.nodes[0], {WAIT_REPLICAS.name: 0}, CALL_S)) as store:
             store.put("ready", "true")
 
@@ -180,9 +177,35 @@ class RedisByUrl(UrlClients, sb.KeyValue):
         return store(self, node, replicas=options[WAIT_REPLICAS.name], deadline_s=deadline_s)
 
     def remove(self, cluster: sb.Members) -> None:
+        if not self.used_keys:  # the run that knew them was killed
+            self.announced = _ask_for_announced_addresses(cluster)
+            self.used_keys = _scan_own_keys(cluster, is_sharded=bool(self.announced))
         with closing(self.connect(cluster.nodes[0], {WAIT_REPLICAS.name: 0}, CALL_S)) as store:
             for key in list(self.used_keys):
                 store.delete(key)
+
+
+def _scan_own_keys(cluster: sb.Members, *, is_sharded: bool) -> set[str]:
+    """Return the run's keys, without their prefix. In cluster mode, the URL need not name every shard."""
+    nodes = list(cluster.nodes)
+    if is_sharded:
+        with dial(nodes[0], "client", CALL_S) as server:
+            server.response_callbacks.clear()
+            primaries = {(host, port) for _, _, (host, port, *_), *_ in server.execute_command("CLUSTER", "SLOTS")}
+        named = _ask_for_announced_addresses(cluster)
+        for host, port in primaries:
+            if f"{host}:{port}" not in named:
+                nodes.append(Address(name=host, host=host, ports={"client": port}, members=cluster))
+    prefix = f"{cluster.name}:"
+    keys = set()
+    for node in nodes:
+        with dial(node, "client", CALL_S) as server:
+            keys |= {key.removeprefix(prefix) for key in server.scan_iter(match=f"{prefix}*", count=10_000)}
+    return keys
+
+
+def _ask_for_announced_addresses(cluster: sb.Members) -> dict[str, str]:
+    return {address: node.name for node in cluster.nodes if (address := _ask_for_announced_address(node))}
 
 
 def _ask_for_announced_address(node: sb.Node) -> str:

@@ -11,7 +11,6 @@ import contextlib
 import math
 from collections.abc import AsyncIterator, Mapping, Sequence, Set
 from datetime import datetime
-from functools import partial
 from itertools import compress
 from pathlib import Path
 from typing import Any, Final
@@ -21,6 +20,8 @@ from docker import DockerClient
 
 from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.ledger import Change, Ledger
+from splitbrain.harness.environments.compose import undo
 from splitbrain.harness.environments.compose.exits import LAG_S, ExitWatch
 from splitbrain.harness.environments.docker.access import has_route
 from splitbrain.harness.environments.docker.containers import run_labels
@@ -29,7 +30,7 @@ from splitbrain.harness.environments.docker.engine import ALREADY_IN_STATE, ENGI
 from splitbrain.harness.environments.docker.host import ContainerOnHost, why_no_host_access
 from splitbrain.harness.environments.docker.loopback import SHARED_HOST, choose_hosts, reserve_port
 from splitbrain.harness.environments.docker.network import IptablesNet
-from splitbrain.harness.environments.docker.node_image import CHAIN, HEARD_FOLDER, PROBE_PORT
+from splitbrain.harness.environments.docker.node_image import HEARD_FOLDER, PROBE_PORT
 from splitbrain.harness.environments.docker.remotes import ThreadedRemote, run_with_exec, run_with_nsenter
 from splitbrain.harness.environments.docker.rules import LinkFaults
 from splitbrain.harness.environments.docker.threads import Threads
@@ -40,7 +41,6 @@ from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.harness.interfaces.protocols import Cluster, Cut, LinkShape, Net, Processes, ProcessState
 
-HELPER_SCRIPT: Final = (Path(__file__).parent / "helper.sh").read_text(encoding="utf-8")
 WAIT_UNTIL_READY: Final = f"until [ -e {HEARD_FOLDER}/../listening ]; do sleep 0.05; done"
 HELPER_START_S: Final = 30
 HELPER_EXIT_S: Final = 10
@@ -65,7 +65,7 @@ class UserContainer:
     """
 
     def __init__(
-        self, client: DockerClient, run_id: str, image: str, node: str, container: str, port: int, network: str
+        self, client: DockerClient, ledger: Ledger, image: str, node: str, container: str, port: int, network: str
     ) -> None:
         self.node = node
         self.container = container
@@ -73,7 +73,8 @@ class UserContainer:
         self.network = network
         self.address = ""
         self._client = client
-        self._run_id = run_id
+        self._ledger = ledger
+        self._rules: Change | None = None
         self._image = image
         self._helper = ""
         self._started_at = ""
@@ -108,8 +109,51 @@ class UserContainer:
         details: dict[str, Any] = self._client.api.inspect_container(self.container)
         return details
 
-    def call_engine(self, action: str, **arguments: Any) -> None:
-        """Call the engine, as in `call_engine("pause")`. A container that is already in that state is not an error.
+    def pause(self) -> None:
+        """Pause it, if it runs."""
+        details = self.inspect()
+        if _is_up(details) and not details["State"]["Paused"]:
+            self._ledger.add(undo.build_pause_entry(details))
+            self._call_engine("pause")
+
+    def resume(self) -> None:
+        """Resume it, if this run has paused it."""
+        for change in self._list_changes(undo.PAUSED):
+            if self.inspect()["State"]["Paused"]:
+                self._call_engine("unpause")
+            change.mark_undone()
+
+    def stop(self, timeout_s: int | None) -> None:
+        """Send SIGTERM, and SIGKILL after the timeout. With None, send only SIGKILL."""
+        details = self.inspect()
+        if not details["State"]["Running"]:
+            return
+        self._ledger.add(undo.build_stop_entry(details, timeout_s or 0))
+        if timeout_s is None:
+            self._call_engine("kill")
+        else:
+            self._call_engine("stop", timeout=timeout_s)
+
+    def record_crash(self) -> None:
+        """Record that it must be started again. It has exited by itself, probably because of our faults or load."""
+        details = self.inspect()
+        if not details["State"]["Running"]:
+            self._ledger.add(undo.build_stop_entry(details))
+
+    def start(self) -> None:
+        """Start it, unless somebody else has stopped it."""
+        changes = self._list_changes(undo.STOPPED)
+        if changes:
+            self._call_engine("start")
+        for change in changes:
+            change.mark_undone()
+
+    def _list_changes(self, kind: str) -> list[Change]:
+        changes = self._ledger.list_changes([kind])
+        return [change for change in changes if change.entry.details["container"] == self.container]
+
+    def _call_engine(self, action: str, **arguments: Any) -> None:
+        """Call the engine, as in `_call_engine("pause")`. A container that is already in that state is not an error.
 
         Raises:
             InfrastructureError: The engine refused.
@@ -140,6 +184,8 @@ class UserContainer:
         address = addresses.get(self.network) or next(filter(None, addresses.values()), "")
         if not address:
             raise InfrastructureError(f"{self.node}: its container has no network of its own, so it cannot be cut off.")
+        if self._rules is None:
+            self._rules = self._ledger.add(undo.build_rules_entry(details, self._ledger.run_id, self._image))
         try:
             self._launch_helper()
         except docker.errors.APIError:
@@ -158,9 +204,10 @@ class UserContainer:
         config = api.create_host_config(
             network_mode=f"container:{self.container}", cap_add=["NET_ADMIN"], auto_remove=True, init=True
         )
-        command = ["sh", "-c", HELPER_SCRIPT, "helper", CHAIN, str(PROBE_PORT)]
+        command = [*undo.HELPER_COMMAND, str(PROBE_PORT)]
+        labels = run_labels(self._ledger.run_id)
         created = api.create_container(
-            self._image, entrypoint=command, stdin_open=True, labels=run_labels(self._run_id), host_config=config
+            self._image, entrypoint=command, stdin_open=True, labels=labels, host_config=config
         )
         stdin = api.attach_socket(created["Id"], params={"stdin": 1, "stream": 1})
         try:
@@ -168,7 +215,7 @@ class UserContainer:
         except BaseException:
             _close(stdin)
             raise
-        self.end_helper()
+        self._end_helper()
         self._helper = created["Id"]
         self._stdin = stdin
         self._pid = int(api.inspect_container(self._helper)["State"]["Pid"])
@@ -184,7 +231,15 @@ class UserContainer:
             return run_with_nsenter(helper, arguments, stdin, timeout_s)
         return run_with_exec(self._client, self.node, self._helper, arguments, stdin, timeout_s)
 
-    def end_helper(self) -> None:
+    def detach(self) -> None:
+        """Remove our firewall rules, and end the helper. If the helper is dead, that is left to the ledger."""
+        if self._rules is not None and self._stdin is not None:
+            with contextlib.suppress(InfrastructureError, *ENGINE_ERRORS):
+                if self.execute(undo.HELPER_COMMAND, b"", HELPER_EXIT_S).status == 0 and _is_up(self.inspect()):
+                    self._rules.mark_undone()
+        self._end_helper()
+
+    def _end_helper(self) -> None:
         """Close the helper's stdin, so that it removes its rules and exits."""
         self._tunnel_cleanup.close()
         if self._stdin is None:
@@ -239,6 +294,12 @@ class HelperNet(IptablesNet):
         """
         async with self._exclusively():
             return await self._refresh()
+
+    async def heal_all(self) -> None:
+        """Remove the faults of every type."""
+        self._shapes = {}
+        self._clogged = frozenset()
+        await self._apply_faults(LinkFaults())
 
     async def _refresh(self) -> bool:
         containers = list(self._containers.values())
@@ -296,14 +357,14 @@ class UserProcesses:
     async def kill(self, node: str) -> None:
         """Send SIGKILL. The engine then ignores the container's restart policy."""
         await self._expect_exit(node)
-        await self._call_engine(node, "kill")
+        await self._threads.run(self._containers[node].stop, None)
         self.stopped.add(node)
 
     async def stop(self, node: str) -> bool:
         """Send SIGTERM, and SIGKILL at the limit for a stop."""
         was_up = await self.state(node) != "stopped"
         await self._expect_exit(node)
-        await self._call_engine(node, "stop", timeout=math.ceil(self._stop_limit.seconds))
+        await self._threads.run(self._containers[node].stop, math.ceil(self._stop_limit.seconds))
         self.stopped.add(node)
         state = await self._inspect_state(node)
         was_killed = was_up and bool(state["ExitCode"] == KILLED)
@@ -313,17 +374,15 @@ class UserProcesses:
 
     async def start(self, node: str) -> None:
         """Start the same container again, and restore its cuts."""
-        await self._call_engine(node, "start")
+        await self._threads.run(self._containers[node].start)
         await self._net.refresh()
         self.stopped.discard(node)
 
     async def pause(self, node: str) -> None:
-        if await self.state(node) == "running":
-            await self._call_engine(node, "pause")
+        await self._threads.run(self._containers[node].pause)
 
     async def resume(self, node: str) -> None:
-        if await self.state(node) == "paused":
-            await self._call_engine(node, "unpause")
+        await self._threads.run(self._containers[node].resume)
 
     async def state(self, node: str) -> ProcessState:
         state = await self._inspect_state(node)
@@ -339,9 +398,6 @@ class UserProcesses:
         if await self.state(node) != "stopped":
             self._watch.expect(node)
 
-    async def _call_engine(self, node: str, action: str, **arguments: Any) -> None:
-        await self._threads.run(partial(self._containers[node].call_engine, action, **arguments))
-
 
 class ComposeCluster(Cluster):
     """Containers that the user has started."""
@@ -351,13 +407,14 @@ class ComposeCluster(Cluster):
         client: DockerClient,
         containers: Mapping[str, UserContainer],
         ports: Mapping[str, int],
-        run_id: str,
+        ledger: Ledger,
         lifecycle: Lifecycle,
         uncalled: Set[str],
     ) -> None:
         self.nodes = tuple(containers)
         self.uncalled = uncalled
-        self.key_prefix = f"{run_id}-"
+        self.ledger = ledger
+        self.key_prefix = f"{ledger.run_id}-"
         addresses = {node: ("", containers[node].port) for node in containers}  # `HelperNet.refresh` fills in the hosts
         self.members: Members = members_at(addresses, ports)
         self.aliases = {node: container.find_aliases() for node, container in containers.items()}
@@ -366,7 +423,7 @@ class ComposeCluster(Cluster):
         self.helpers = HelperNet(containers, self.threads, self.members)
         nodes_by_id = {container.container: node for node, container in containers.items()}
         normal_exits = EVERY_EXIT if uncalled else lifecycle.normal_exits
-        self.watch = ExitWatch(client, nodes_by_id, normal_exits, self._restart, self._rejoin)
+        self.watch = ExitWatch(client, nodes_by_id, normal_exits, self._handle_crash, self._rejoin)
         self._restarts: list[asyncio.Task[Any]] = []
         processes = UserProcesses(containers, self.threads, self.helpers, self.watch, lifecycle.stop)
         self._slow_stops = processes.slow_stops
@@ -407,10 +464,20 @@ class ComposeCluster(Cluster):
         await asyncio.to_thread(self.watch.close)
         await asyncio.gather(*self._restarts, return_exceptions=True)  # a failure shows as a stopped server
 
-    def _restart(self, node: str) -> None:
-        assert self.processes is not None
-        if node not in self.offline:
-            self._restarts.append(asyncio.create_task(self.processes.start(node)))
+    async def undo_faults(self) -> None:
+        assert self.ledger is not None
+        await self.threads.wait_for_calls()
+        await self.threads.run(self.ledger.undo, [undo.PAUSED, undo.STOPPED])
+        await self.helpers.heal_all()
+
+    def _handle_crash(self, server_exit: ServerExit) -> None:
+        async def handle(node: str) -> None:
+            assert self.processes is not None
+            await self.threads.run(self._containers[node].record_crash)
+            if server_exit.is_normal and node not in self.offline:
+                await self.processes.start(node)
+
+        self._restarts.append(asyncio.create_task(handle(server_exit.node)))
 
     def _rejoin(self) -> None:
         """Give a container that its restart policy has started a helper, and so its cuts and its new address."""

@@ -4,7 +4,7 @@
     async with ComposeEnvironment(None).cluster(system, ("n1", "n2", "n3"), options, run_id) as cluster:
         await cluster.net.cut([("n1", "n2")])
 
-The same containers run afterwards, without cuts, also if the harness is killed (`guard.py`, `helper.sh`).
+The same containers run afterwards, without cuts, also if the harness is killed (`undo.py`, `helper.sh`).
 
 Limits: without a route to the containers, clients use tunnels, and cannot follow an address that a server names.
 """
@@ -23,9 +23,10 @@ from typing import Any, BinaryIO, Final
 import yaml
 from docker import DockerClient
 
+from splitbrain.harness.base import redaction
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, UsageError
+from splitbrain.harness.base.ledger import FAULT_KINDS, Ledger, list_leftovers
 from splitbrain.harness.environments.compose.containers import ComposeCluster, HelperNet, UserContainer, UserProcesses
-from splitbrain.harness.environments.compose.guard import end_guard, start_guard
 from splitbrain.harness.environments.compose.services import (
     LABEL,
     Entry,
@@ -33,10 +34,12 @@ from splitbrain.harness.environments.compose.services import (
     choose_network,
     get_service_name,
 )
+from splitbrain.harness.environments.compose.undo import PAUSED, STOPPED, healing_if_killed
 from splitbrain.harness.environments.docker.containers import RUN_LABEL
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
+from splitbrain.harness.environments.docker.node_image import CHAIN
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import CLIENTS, Cluster, Option, list_capabilities
 from splitbrain.harness.interfaces.system import System
@@ -85,7 +88,7 @@ class ComposeEnvironment(Environment):
                 return other_run
         if paused:
             command = shlex.join(["docker", "unpause", *(entry["Names"][0].lstrip("/") for entry in paused)])
-            return f"some containers are paused, perhaps by a run that was killed; resume them with `{command}`"
+            return f"some containers are paused; resume them with `{command}`"
         running = {get_service_name(entry) for entry in entries}
         selection = ServiceSelection.parse(options)
         missing = [name for name in selection.named if name not in running]
@@ -103,6 +106,11 @@ class ComposeEnvironment(Environment):
     def count(self, options: Mapping[str, Any]) -> int:
         with connect() as client:
             return len(find_containers(client, options))
+
+    def list_targets(self, options: Mapping[str, Any]) -> Sequence[str]:
+        with connect() as client:
+            projects = {entry["Labels"][f"{LABEL}.project"] for entry in _list_project(client, options)}
+        return [f"the Compose project {project} of {_find_file(options).resolve()}" for project in projects]
 
     def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
         """Raises `PlanError` if the options name a service that the project does not have."""
@@ -129,11 +137,14 @@ class ComposeEnvironment(Environment):
             InfrastructureError: No engine, another run, or a container that cannot be used or restored.
         """
         with connect() as client, ExitStack() as reservations:
+            reservations.enter_context(healing_if_killed(run_id))
+            ledger = self.ledger or reservations.enter_context(Ledger(run_id))
             image = await asyncio.to_thread(build_node_image, client, self.base_image, lambda: False, self.tell)
             # A run is known by its helpers. Until they have started, the lock keeps other runs from looking for them.
             lock = reservations.enter_context(_find_file(options).open("rb"))
             await _wait_for_lock(lock)
             entries = _claim_containers(client, nodes, options)
+            _register_secrets(client, options)
             names = {node: entry["Names"][0].lstrip("/") for node, entry in entries.items()}
             self.tell(", ".join(f"{node} is {name}" for node, name in names.items()), "")
             selection = ServiceSelection.parse(options)
@@ -142,11 +153,10 @@ class ComposeEnvironment(Environment):
             containers = {}
             for node, entry in entries.items():
                 port = selection.find_port(entry, usual_port)
-                containers[node] = UserContainer(client, run_id, image, node, entry["Id"], port, network)
+                containers[node] = UserContainer(client, ledger, image, node, entry["Id"], port, network)
             uncalled = {node for node, entry in entries.items() if not selection.describe(entry).is_called}
-            cluster = ComposeCluster(client, containers, system.ports, run_id, system.lifecycle, uncalled)
+            cluster = ComposeCluster(client, containers, system.ports, ledger, system.lifecycle, uncalled)
             cluster.unlinked = {node for node in nodes if network not in entries[node]["NetworkSettings"]["Networks"]}
-            guard = start_guard([entry["Id"] for entry in entries.values()])
             try:
                 await cluster.helpers.refresh()
                 lock.close()
@@ -155,9 +165,9 @@ class ComposeEnvironment(Environment):
             finally:
                 await cluster.stop_watching()
                 await cluster.threads.wait_for_calls()
-                await asyncio.gather(*(asyncio.to_thread(container.end_helper) for container in containers.values()))
+                await asyncio.gather(*(asyncio.to_thread(container.detach) for container in containers.values()))
                 cluster.threads.close()
-                await asyncio.to_thread(end_guard, guard)
+                await asyncio.to_thread(ledger.undo, FAULT_KINDS)
             for container in containers.values():
                 if container.failure:
                     raise InfrastructureError(container.failure)
@@ -176,6 +186,15 @@ async def _wait_for_lock(file: BinaryIO) -> None:
             return
 
 
+def _register_secrets(client: DockerClient, options: Mapping[str, Any]) -> None:
+    """Register the credentials of every service. A node may log those of a service that is not a node."""
+    for entry in _list_project(client, options):
+        config = client.api.inspect_container(entry["Id"])["Config"]
+        redaction.add_environment(dict(variable.split("=", 1) for variable in config["Env"] or () if "=" in variable))
+        words = [*(config["Entrypoint"] or ()), *(config["Cmd"] or ())]
+        redaction.add_text(" ".join(words))
+
+
 def _claim_containers(client: DockerClient, nodes: Sequence[str], options: Mapping[str, Any]) -> dict[str, Entry]:
     """Return the container of each node. Raises `InfrastructureError` if they have changed since the plan was made."""
     entries = find_containers(client, options)
@@ -192,7 +211,8 @@ def _describe_other_run(client: DockerClient, options: Mapping[str, Any]) -> str
     entries = ServiceSelection.parse(options).select(_list_project(client, options))
     networks = {f"container:{entry['Id']}" for entry in entries}
     for helper in client.api.containers(filters={"label": RUN_LABEL}):
-        if helper["HostConfig"]["NetworkMode"] in networks:
+        is_remover = helper["Command"].endswith(CHAIN)  # see `undo.HELPER_COMMAND`
+        if helper["HostConfig"]["NetworkMode"] in networks and not is_remover:
             return f"the run {helper['Labels'][RUN_LABEL]} is testing these containers; wait until it ends"
     return ""
 
@@ -214,10 +234,14 @@ def _check_names(selection: ServiceSelection, project: Sequence[Entry], file: Pa
 def find_containers(client: DockerClient, options: Mapping[str, Any], status: str = "running") -> list[Entry]:
     """The containers of the chosen services that have this status, in the order of the nodes.
 
+    One that a killed run has left paused or stopped counts as running, because the next run restores it first.
+
     Raises:
         UsageError: The file does not exist.
     """
-    entries = [entry for entry in _list_project(client, options) if entry["State"] == status]
+    leftovers = [change.entry for change in list_leftovers() if change.entry.kind in (PAUSED, STOPPED)]
+    restored = {leftover.details["container"]: "running" for leftover in leftovers}
+    entries = [entry for entry in _list_project(client, options) if restored.get(entry["Id"], entry["State"]) == status]
     return ServiceSelection.parse(options).select(entries)
 
 

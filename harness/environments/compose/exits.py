@@ -21,6 +21,8 @@ from splitbrain.harness.history.servers import CRASHED, ServerExit, quote_log
 
 LAG_S: Final = 0.5
 """How long the event may take to arrive after the engine reports a container as stopped."""
+STOP_SIGNALS: Final = ("2", "3", "9", "15")
+"""The signals with which `docker stop` and `docker kill` end a container, as events name them."""
 
 
 class ExitWatch:
@@ -29,7 +31,7 @@ class ExitWatch:
     Args:
         nodes: The name of each node, by the id of its container.
         normal_exits: The exit statuses that the system declares as normal.
-        restart: Starts a node again after such an exit. It is called on the event loop.
+        on_crash: Called on the event loop when a container exits, unless the harness or the user has stopped it.
         on_return: Called there, too, when a container that exited by itself runs again.
 
     Attributes:
@@ -41,20 +43,22 @@ class ExitWatch:
         client: DockerClient,
         nodes: Mapping[str, str],
         normal_exits: Collection[int],
-        restart: Callable[[str], None],
+        on_crash: Callable[[ServerExit], None],
         on_return: Callable[[], None],
     ) -> None:
         self.exits: list[ServerExit] = []
         self._client = client
         self._nodes = nodes
         self._normal_exits = normal_exits
-        self._restart = restart
+        self._on_crash = on_crash
+        self._signalled: set[str] = set()
         self._on_return = on_return
         self._is_closed = False
         self._loop = asyncio.get_running_loop()
         self._expected = Counter[str]()
         self._started_s = dict.fromkeys(nodes.values(), self._loop.time())
-        self._events = client.api.events(filters={"container": list(nodes), "event": ["start", "die"]}, decode=True)
+        wanted = {"container": list(nodes), "event": ["start", "kill", "die"]}
+        self._events = client.api.events(filters=wanted, decode=True)
         self._thread = threading.Thread(target=self._follow, name="compose-exits", daemon=True)
         self._thread.start()
 
@@ -87,7 +91,12 @@ class ExitWatch:
             return
         node = self._nodes[event["Actor"]["ID"]]
         now_s = self._loop.time()
+        if event["Action"] == "kill":
+            if event["Actor"]["Attributes"].get("signal") in STOP_SIGNALS:
+                self._signalled.add(node)
+            return
         if event["Action"] == "start":
+            self._signalled.discard(node)
             self._started_s[node] = now_s
             for server_exit in self.exits:
                 if server_exit.node == node and server_exit.back_s is None:
@@ -111,5 +120,5 @@ class ExitWatch:
             noticed_s=now_s,
         )
         self.exits.append(server_exit)
-        if server_exit.is_normal and not was_stopping:
-            self._restart(node)
+        if not was_stopping and node not in self._signalled:
+            self._on_crash(server_exit)

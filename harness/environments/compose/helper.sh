@@ -2,9 +2,10 @@
 # Runs in a helper container, which shares the network of one of the user's containers.
 # Creates the iptables chain for cuts and listens for probes. Arguments: the chain's name and the probe port.
 # The harness holds stdin open. When it closes, the script removes the chain, so that no cut outlives the harness.
+# Without a port, it only removes the chain, and fails if that is still there.
 set -u
 name=$1
-port=$2
+port=${2:-}
 
 # chain IPTABLES TABLE CALLER: creates our chain, and makes the built-in chain CALLER jump to it.
 chain() {
@@ -25,6 +26,13 @@ clean() {
 }
 
 clean
+if [ -z "$port" ]; then
+    rules=$(iptables-save) || exit 1
+    case "$rules $(ip6tables-save 2>/dev/null)" in
+    *":$name "*) exit 1 ;;
+    *) exit 0 ;;
+    esac
+fi
 trap clean EXIT
 chain iptables filter INPUT && chain iptables raw PREROUTING || exit 1
 # This fails on a kernel without IPv6, which needs no such chain.

@@ -25,8 +25,8 @@ import docker.errors
 from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.ledger import choose_state_directory
 from splitbrain.harness.environments.docker.engine import connect
-from splitbrain.harness.environments.ledger import choose_state_directory
 
 PROC = Path("/proc")
 LOCK_SCOPE_PREFIX = "lock."

@@ -11,6 +11,7 @@ from typing import IO, Any, Final
 from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.ledger import Ledger
 from splitbrain.harness.environments import ssh_connection as ssh
 from splitbrain.harness.environments.clock_methods import uses_faketime
 from splitbrain.harness.environments.docker.access import NodeAccess
@@ -43,7 +44,6 @@ from splitbrain.harness.environments.docker.processes import DockerProcesses
 from splitbrain.harness.environments.docker.remotes import ThreadedRemote, run_with_exec
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import Volume, plan_volumes, thaw_disks
-from splitbrain.harness.environments.ledger import Ledger
 from splitbrain.harness.environments.supervised import start_nodes
 from splitbrain.harness.environments.traced_files import RemoteTracedFiles
 from splitbrain.harness.interfaces.product_protocol import Image

@@ -36,11 +36,12 @@ from typing import Final, NamedTuple
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.clock import sleep_s
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.host_resources import list_mounts_below
+from splitbrain.harness.base.ledger import Ledger
 from splitbrain.harness.environments.docker import unsynced_names
 from splitbrain.harness.environments.docker.host import ContainerOnHost, has_cgroup_v2, run_on_host
 from splitbrain.harness.environments.docker.node_image.disk_tool import find_written_size
 from splitbrain.harness.environments.docker.torn_writes import choose_kept_pieces
-from splitbrain.harness.environments.ledger import Ledger, list_mounts_below
 from splitbrain.harness.interfaces.protocols import PowerLoss
 from splitbrain.harness.randomness.streams import Random, Streams
 

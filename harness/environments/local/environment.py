@@ -21,12 +21,12 @@ from typing import Any
 from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.ledger import Ledger
 from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, uses_faketime
 from splitbrain.harness.environments.docker.availability import NEED_QUEUE, why_no_queue
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.traced_disks import ONE_TRACER
 from splitbrain.harness.environments.docker.volume import Volume, plan_volumes
-from splitbrain.harness.environments.ledger import Ledger
 from splitbrain.harness.environments.local.clocks import (
     LocalClocks,
     LocalFaketimeClocks,

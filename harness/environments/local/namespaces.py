@@ -27,12 +27,12 @@ from typing import Final
 
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.ledger import Ledger, LedgerEntry
 from splitbrain.harness.base.workers import end_with_parent
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
 from splitbrain.harness.environments.docker.node_image import FOLDER as NODE_FOLDER
 from splitbrain.harness.environments.docker.remotes import ThreadedRemote
-from splitbrain.harness.environments.ledger import Ledger
 from splitbrain.harness.environments.ssh_connection import CompletedCommand
 
 CHAINS: Final = {"filter": "INPUT", "raw": "PREROUTING"}
@@ -193,7 +193,7 @@ class NodeNamespaces:
         commands.cancel_watchdog(self._watchdog)
 
     def _create_namespace(self, ledger: Ledger, name: str) -> None:
-        ledger.add("namespace", name)
+        ledger.add(LedgerEntry("namespace", name))
         commands.check(["ip", "netns", "add", name])
         commands.check(["ip", "-n", name, "link", "set", "lo", "up"])
 
@@ -203,7 +203,7 @@ class NodeNamespaces:
         port = f"sp{self._token}{number}"  # the switch's end of the pair
         plug = f"sb{self._token}{number}"  # the node's end
         switch = self.namespace("switch")
-        ledger.add("link", plug)
+        ledger.add(LedgerEntry("link", plug))
         commands.check(["ip", "link", "add", plug, "type", "veth", "peer", "name", port, "netns", switch])
         commands.check(["ip", "-n", switch, "link", "set", port, "master", "bridge", "up"])
         in_namespace: list[str] = []

@@ -33,6 +33,10 @@ class RunningEnvironment(Environment):
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         return {}
 
+    def list_targets(self, options: Mapping[str, Any]) -> Sequence[str]:
+        addresses = parse_addresses(options["addresses"].lower())
+        return [f"{'127.0.0.1' if host == 'localhost' else host}:{port}" for host, port in addresses]
+
     @asynccontextmanager
     async def cluster(
         self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from splitbrain.harness.base.errors import PlanError, UsageError
+from splitbrain.harness.base.ledger import MANUAL, Ledger, LedgerEntry
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.ssh.fleet import Fleet
 from splitbrain.harness.environments.ssh.login import SshSettings
@@ -104,12 +105,19 @@ class SshEnvironment(Environment):
         run_id: str,
     ) -> AsyncIterator[Cluster]:
         threads = ThreadPoolExecutor(THREADS_PER_MACHINE * len(machines), thread_name_prefix="ssh-environment")
-        with threads:
+        with threads, Ledger(run_id) as ledger:
+            # This has no automatic undo: cleaning a machine would also end a run that has started there since.
+            name = f"the servers, files and firewall rules on {', '.join(each.host for each in machines.values())}"
+            remedy = "run `splitbrain cleanup --on ssh` with the run's --machines and login options"
+            change = ledger.add(LedgerEntry(MANUAL, name, remedy))
             fleet = Fleet(machines, settings, threads)
             try:
                 yield await fleet.up(system, options, run_id)
             finally:
-                await asyncio.shield(fleet.down())
+                if errors := await asyncio.shield(fleet.down()):
+                    change.mark_failed(" ".join(errors))
+                else:
+                    change.mark_undone()
 
 
 def list_machines(options: Mapping[str, Any]) -> tuple[SshMachine, ...]:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
-import logging
 import socket
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -64,16 +63,12 @@ class Fleet:
         net = IptablesNet(control, tuple(system.ports.values()))
         return SshCluster(nodes, members, net, system.find_faulty_port())
 
-    async def down(self) -> None:
-        """Clean every prepared machine, and warn about failures. An error would hide the result of the run."""
+    async def down(self) -> list[str]:
+        """Clean every prepared machine. Returns the error of each that could not be cleaned."""
         await self._supervision.aclose()
         results = await asyncio.gather(*(self.clean(node) for node in self._prepared), return_exceptions=True)
         self.disconnect()
-        for node, error in zip(self._prepared, results, strict=True):
-            if error is not None:
-                logging.getLogger("splitbrain").warning(
-                    "%s could not be cleaned; run `splitbrain cleanup --on ssh`. %s", node, error
-                )
+        return [str(error) for error in results if error is not None]
 
     def disconnect(self) -> None:
         """Close all connections."""

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from splitbrain.harness.base import passwords
+from splitbrain.harness.base import passwords, redaction
 from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.interfaces.product_protocol import Members, Start, members_at
 from splitbrain.harness.interfaces.system import System
@@ -60,7 +60,7 @@ def test_the_password_reaches_the_server_but_no_command_line(system: System) -> 
 
 def test_a_password_of_ours_is_hidden_wherever_a_server_prints_it() -> None:
     password = passwords.make_password()
-    assert passwords.hide(f"connecting to group '{password}'") == "connecting to group '***'"
+    assert redaction.redact(f"connecting to group '{password}'") == "connecting to group '***'"
     assert password != passwords.make_password()
 
 

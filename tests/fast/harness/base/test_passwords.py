@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.base.passwords import hide, hiding, mask
+from splitbrain.harness.base.passwords import mask
+from splitbrain.harness.base.redaction import redact
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.execute import _hiding_passwords
+from splitbrain.harness.runs.execute import _register_secrets
 from splitbrain.harness.runs.resolve import resolve
 
 
@@ -59,6 +57,10 @@ def test_a_password_is_masked_and_the_rest_stays(command: str, password: str) ->
         "client --password $(cat file) --password-file file",
         "psql --no-password db",
         "client --password --port 1",
+        "SESSION_TIMEOUT=30s TLS_KEY=server.key MAX_KEYS=100 server",
+        'PUT /items?partitionKey=a1&key={key} {"key": "k-{key}", "session": "s-{id}"}',
+        "Idempotency-Key: fixed\nX-Session-Id: run-{id}",
+        "db://app@host:1/shop?sslkey=client.key&authSource=admin&contact=a@b",
         "curl http://{host}:{port}/users/@me http://h:80/a@b",
         "docker run -u 1000:1000 -p 80:80 image",
         "etcd --initial-cluster-token test --auth-token simple",
@@ -93,18 +95,10 @@ def test_an_unusual_password_is_masked(command: str, password: str) -> None:
     assert mask(command.replace("<>", password)) == command.replace("<>", "***")
 
 
-def test_a_log_loses_a_password_that_is_also_a_bare_argument_but_not_a_name(tmp_path: Path) -> None:
-    options = {"server": "db --password hunter2", "client": "ask hunter2 db://postgres:postgres@h"}
-    (tmp_path / "server.log").write_text("postgres got hunter2")
-    with _hiding_passwords(resolve({"nemesis": (), "options": options}), Run(tmp_path)):
-        pass
-    assert (tmp_path / "server.log").read_text() == "postgres got ***"
-
-
-def test_a_password_is_hidden_anywhere_but_only_during_its_run() -> None:
-    with hiding(["p%40ss", "1"]):
-        assert hide("n1: p@ss is wrong for db://a:1@h") == "n1: *** is wrong for db://a:***@h"
-    assert hide("p@ss") == "p@ss"
+def test_a_log_loses_a_password_that_is_also_a_bare_argument_but_not_a_name() -> None:
+    options = {"server": "db --password hunter2", "client": "ask hunter2 db://orders:orders@h"}
+    _register_secrets(resolve({"nemesis": (), "options": options}))
+    assert redact("orders got hunter2 for orders:orders@h") == "orders got *** for orders:***@h"
 
 
 def test_a_stored_plan_says_how_to_supply_its_password() -> None:
@@ -136,11 +130,9 @@ def test_a_url_loses_a_password_that_a_shell_would_split(password: str) -> None:
     assert mask(f"db://app:{password}@host:1/shop") == "db://app:***@host:1/shop"
 
 
-def test_a_log_loses_the_passwords_in_variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_log_loses_the_passwords_in_variables(monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in {"A": "hunter2", "MY_TOKEN": "hunter3", "MODE": "fast1"}.items():
         monkeypatch.setenv(name, value)
     options = {"server": "db $MY_TOKEN $MODE", "client": "ask db://app:${A}@h"}
-    (tmp_path / "server.log").write_text("hunter2 hunter3 fast1")
-    with _hiding_passwords(resolve({"nemesis": (), "options": options}), Run(tmp_path)):
-        pass
-    assert (tmp_path / "server.log").read_text() == "*** *** fast1"
+    _register_secrets(resolve({"nemesis": (), "options": options}))
+    assert redact("hunter2 hunter3 fast1") == "*** *** fast1"

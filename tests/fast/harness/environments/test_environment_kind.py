@@ -8,7 +8,6 @@ import pytest
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.cli import cleanup, matrix
-from splitbrain.harness.environments import ledger
 from splitbrain.harness.environments.docker import leftovers
 from splitbrain.harness.interfaces.environment_kind import (
     CleanupRequest,
@@ -86,8 +85,7 @@ def test_cleanup_names_a_run_whose_harness_cannot_be_seen(
     monkeypatch.setattr(
         leftovers, "_find_runs", lambda _client: {("run-7", "elsewhere/1/1"), ("run-8", "elsewhere/2/1")}
     )
-    monkeypatch.setattr(ledger, "remove_leftovers", lambda _run_id, _everything: [])
-    assert cleanup.main(["--run", "run-7"]) == 0
+    assert cleanup.main(["--on", "docker", "--run", "run-7"]) == 0
     skipped, summary = capsys.readouterr().out.splitlines()
     assert skipped.endswith("splitbrain cleanup --run run-7 --everything")
     assert summary == "0 removed."

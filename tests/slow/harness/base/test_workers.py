@@ -51,7 +51,7 @@ def test_ctrl_c_does_not_break_a_worker_that_is_starting(capfd: pytest.CaptureFi
 ABANDONS_POOL = """
 import os, signal, sys, time
 from pathlib import Path
-from splitbrain.harness.environments.ledger import temporary_folder
+from splitbrain.harness.base.ledger import temporary_folder
 from splitbrain.harness.base.workers import open_pool
 
 

@@ -5,11 +5,11 @@ import asyncio
 import pytest
 
 from splitbrain.harness.archive import trust
+from splitbrain.harness.base import redaction
 from splitbrain.harness.base.errors import InfrastructureError, PlanError
-from splitbrain.harness.base.passwords import hiding
+from splitbrain.harness.base.ledger import Ledger
 from splitbrain.harness.base.shell import ShellCommand
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
-from splitbrain.harness.environments.ledger import remove_leftovers
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.history.circumstances import ClusterStatus
@@ -20,6 +20,7 @@ from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.story.faults import describe_fault_start
+from tests.support.leftovers import remove_leftovers
 
 MARK = {"inject": "touch {node}", "lift": "rm -f {node}", "prove": "test -e {node}"}
 RUNNING = {"system": "etcd", "on": "running", "options": {"addresses": "127.0.0.1:1,127.0.0.1:2"}}
@@ -44,11 +45,11 @@ def perform(verbs, **changes):
         return ClusterStatus("n1")
 
     async def main():
-        nemesis = FaultNemesis(plan, [PlannedFault(kind="mark", target="n2")], cluster, find_status, run_id="marks")
-        with nemesis.at_end:
-            return [await nemesis.invoke(Op(process=NEMESIS, f=f"{verb}-mark", value={"planned": 0})) for verb in verbs]
+        nemesis = FaultNemesis(plan, [PlannedFault(kind="mark", target="n2")], cluster, find_status)
+        return [await nemesis.invoke(Op(process=NEMESIS, f=f"{verb}-mark", value={"planned": 0})) for verb in verbs]
 
-    return asyncio.run(main())
+    with Ledger("marks") as cluster.ledger:
+        return asyncio.run(main())
 
 
 def test_a_fault_is_proven_both_ways_and_lifted_once(tmp_path):
@@ -92,13 +93,38 @@ def test_a_fault_is_lifted_when_the_run_ends_without_healing(tmp_path):
 
 
 def test_a_fault_that_cannot_be_lifted_is_left_to_cleanup(tmp_path, monkeypatch):
-    with pytest.raises(InfrastructureError, match=r"may still be in force.*splitbrain cleanup"):
+    with pytest.raises(InfrastructureError, match="Cannot undo fault mark, of the run marks: `lift` gave exit"):
         perform(["start", "stop"], lift="test -e repaired && rm {node}")
     (tmp_path / "repaired").touch()
     monkeypatch.chdir("/")
-    assert list(remove_leftovers("marks")) == ["fault mark, of the run marks"]
+    assert remove_leftovers("marks") == ["fault mark, of the run marks"]
     assert not (tmp_path / "n2").exists()
-    assert list(remove_leftovers("marks")) == []
+    assert remove_leftovers("marks") == []
+
+
+def test_nothing_is_injected_after_a_lift_has_failed(tmp_path):
+    lift = "test -e tried && rm {node} || ! touch tried"
+    completions = perform(["start", "stop", "start", "stop", "start"], lift=lift)
+    assert [op.type for op in completions] == ["ok", "info", "fail", "ok", "fail"]
+    assert not (tmp_path / "n2").exists()
+
+
+@pytest.mark.real_time
+def test_a_fault_stays_in_the_ledger_while_its_proof_succeeds(tmp_path):
+    with pytest.raises(InfrastructureError, match="`lift` succeeded, but after 1 s `prove`"):
+        perform(["start", "stop"], lift="true", timeout_s=1)
+    (tmp_path / "n2").unlink()
+    assert remove_leftovers("marks") == ["fault mark, of the run marks"]
+
+
+def test_cleanup_does_not_run_a_lift_whose_variable_is_missing(tmp_path, monkeypatch):
+    monkeypatch.setenv("PLACE", "staging")
+    with pytest.raises(InfrastructureError):
+        perform(["start"], lift="touch in-$PLACE; false")
+    monkeypatch.delenv("PLACE")
+    with pytest.raises(InfrastructureError, match=r"needs the variable \$PLACE"):
+        remove_leftovers("marks")
+    assert [path.name for path in tmp_path.glob("in-*")] == ["in-staging"]
 
 
 def test_no_password_reaches_the_evidence_or_the_stored_plan(monkeypatch):
@@ -156,6 +182,7 @@ def test_a_mistake_is_refused_before_anything_runs(fields, reason):
 
 def test_the_output_of_a_command_hides_both_its_own_passwords_and_those_of_the_run(monkeypatch):
     monkeypatch.setenv("API_TOKEN", "swordfish")
-    with hiding(["hunter2"]), ShellCommand("echo hunter2 and $API_TOKEN") as command:
+    redaction.add("hunter2")
+    with ShellCommand("echo hunter2 and $API_TOKEN") as command:
         command.wait(60)
         assert command.describe() == "gave exit status 0: *** and ***"

@@ -20,7 +20,7 @@ import msgspec
 import pytest
 
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.environments.ledger import LedgerEntry
+from splitbrain.harness.base.ledger import LedgerEntry
 from splitbrain.harness.history.reader import read_history
 from tests.support.containers import made_by
 

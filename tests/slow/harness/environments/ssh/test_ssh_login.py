@@ -129,11 +129,10 @@ def test_identity_files_of_the_configuration_are_skipped_if_they_are_missing_or_
     assert echo(server, SshSettings()) == "in"
 
 
-def test_a_machine_that_cannot_be_cleaned_is_reported(caplog):
+def test_a_machine_that_cannot_be_cleaned_is_reported():
     with ThreadPoolExecutor(1) as threads:
         fleet = Fleet({"n1": SshMachine("127.0.0.1")}, SshSettings(), threads)
         fleet._prepared.add("n1")
         fleet.remotes["n1"].close()  # so that no command is sent
-        asyncio.run(fleet.down())
-    assert "n1 could not be cleaned" in caplog.text
-    assert "splitbrain cleanup --on ssh" in caplog.text
+        [error] = asyncio.run(fleet.down())
+    assert error.startswith("n1: ")

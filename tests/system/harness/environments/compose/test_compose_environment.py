@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
-from unittest.mock import MagicMock
 
-import docker.errors
 import pytest
 
 from splitbrain.harness.base.errors import InfrastructureError, PlanError
+from splitbrain.harness.base.ledger import list_leftovers
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
-from splitbrain.harness.environments.compose.guard import restore, start_guard
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.faults.nemesis import FaultNemesis
@@ -26,6 +25,7 @@ from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
 from tests.support.containers import eventually
+from tests.support.leftovers import remove_leftovers
 
 pytestmark = pytest.mark.docker
 RUN_ID = f"test-compose-{os.getpid()}"
@@ -41,10 +41,11 @@ class Sleeper(System):
 
 
 @pytest.fixture
-def project(tmp_path: Path) -> Iterator[tuple[Any, dict[str, str], dict[str, str]]]:
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Any, dict[str, str], dict[str, str]]]:
     """The engine, options that name a project, and its containers by service. The labels are those of Compose."""
     file = tmp_path / "docker-compose.yml"
     file.touch()
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     with connect() as client:
         image = build_node_image(client, None, lambda: False)
         containers = {}
@@ -85,19 +86,53 @@ def test_containers_are_restored_after_partitions_kills_and_pauses(project: Any)
     assert not client.api.containers(all=True, filters={"label": f"splitbrain.run={RUN_ID}"})  # no helper is left
 
 
-def test_a_guard_restores_them_when_the_harness_is_killed(project: Any) -> None:
-    client, _, containers = project
-    code = (
-        f"import time; from {start_guard.__module__} import restore, start_guard as s; s({list(containers.values())}); "
-    )
-    harness = subprocess.Popen([sys.executable, "-c", code + "print(1, flush=True); time.sleep(60)"], stdout=-1)
-    assert harness.stdout is not None and harness.stdout.readline()
-    client.api.pause(containers["a"])
-    client.api.kill(containers["b"])
-    harness.kill()
-    harness.wait()
-    harness.stdout.close()
-    assert eventually(lambda: states(client, containers) == ["running", "running"]), states(client, containers)
+HARNESS = """
+import asyncio, json, sys, time
+from splitbrain.harness.environments.compose.environment import ComposeEnvironment
+from splitbrain.harness.interfaces.system import System
+
+async def main():
+    system = System()
+    system.ports = {"client": 7000}
+    async with ComposeEnvironment(None).cluster(system, ("n1", "n2"), json.loads(sys.argv[1]), sys.argv[2]) as cluster:
+        await cluster.net.cut([("n2", "n1")])
+        await cluster.processes.pause("n1")
+        await cluster.processes.kill("n2")
+        print("injected", flush=True)
+        time.sleep(600)
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize("kills_all", [False, True], ids=["by the watchdog", "by cleanup"])
+def test_containers_are_restored_after_the_harness_is_killed(project: Any, kills_all: bool) -> None:
+    client, options, containers = project
+
+    def read_rules() -> bytes:
+        image = client.api.inspect_container(containers["a"])["Image"]
+        network = f"container:{containers['a']}"
+        return client.containers.run(
+            image, entrypoint=["iptables-save"], network_mode=network, cap_add=["NET_ADMIN"], remove=True
+        )
+
+    with subprocess.Popen([sys.executable, "-c", HARNESS, json.dumps(options), RUN_ID], stdout=-1) as harness:
+        try:
+            assert harness.stdout is not None and harness.stdout.readline()
+            if kills_all:
+                subprocess.run(["pkill", "-KILL", "-P", str(harness.pid)], check=True)
+                for helper in client.api.containers(filters={"label": f"splitbrain.run={RUN_ID}"}):
+                    client.api.kill(helper)
+        finally:
+            harness.kill()
+    if kills_all:
+        assert states(client, containers) == ["paused", "exited"]
+        assert b"-j DROP" in read_rules()
+        assert ComposeEnvironment(None).refused(options) is None  # the next run would restore them
+        remove_leftovers(RUN_ID)
+    assert eventually(lambda: not any(change.run_id == RUN_ID for change in list_leftovers()))
+    assert states(client, containers) == ["running", "running"]
+    assert b"SPLITBRAIN" not in read_rules()
 
 
 def test_a_paused_container_is_named_with_its_remedy(project: Any) -> None:
@@ -191,14 +226,6 @@ def test_faults_hit_the_service_behind_the_one_that_clients_call(project: Any) -
     asyncio.run(main())
 
 
-def test_a_container_that_cannot_start_does_not_keep_the_others_down() -> None:
-    client = MagicMock()
-    client.api.inspect_container.return_value = {"State": {"Paused": False, "Running": False}}
-    client.api.start.side_effect = [docker.errors.APIError("port is taken"), None]
-    assert len(restore(client, ["a", "b"])) == 1
-    client.api.start.assert_called_with("b")
-
-
 def test_only_an_exit_that_the_harness_did_not_ask_for_is_listed(project: Any) -> None:
     client, options, containers = project
 
@@ -214,3 +241,4 @@ def test_only_an_exit_that_the_harness_did_not_ask_for_is_listed(project: Any) -
 
     [ending] = asyncio.run(main())
     assert (ending.node, ending.code, ending.last_lines) == ("n2", 137, "started")
+    assert states(client, containers) == ["running", "exited"]  # what the user has stopped is not ours to start

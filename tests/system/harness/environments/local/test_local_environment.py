@@ -14,12 +14,13 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.environments import ledger, server
+from splitbrain.harness.environments import server
 from splitbrain.harness.environments.local.environment import LocalEnvironment
 from splitbrain.harness.products import Start
 from tests.support import ROOT
 from tests.support.counting_process import NODES, Launched
 from tests.support.counting_system import read_greeting, wait_for_server
+from tests.support.leftovers import remove_leftovers
 
 RUN = """
 import asyncio, sys
@@ -169,10 +170,10 @@ def test_what_a_killed_harness_left_is_found_and_removed() -> None:
     while any(map(server.read_stat, servers)) and time.monotonic() < deadline:
         time.sleep(0.02)
     assert not any(map(server.read_stat, servers)), "a server outlived its harness"
-    removed = list(ledger.remove_leftovers(run_id))
+    removed = remove_leftovers(run_id)
     assert len(removed) == len(NODES) + 3, removed
     assert run_id not in _namespaces()
-    assert list(ledger.remove_leftovers(run_id)) == []
+    assert remove_leftovers(run_id) == []
 
 
 @pytest.mark.parametrize("declared", [True, False])

@@ -12,13 +12,15 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.environments import ledger, server
+from splitbrain.harness.base import ledger
+from splitbrain.harness.environments import server
 from splitbrain.harness.environments.docker.volume import DATA, plan_volumes
 from splitbrain.harness.environments.local.environment import LocalEnvironment
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster
 from splitbrain.harness.products import Lifecycle, Start
 from tests.support import ROOT
 from tests.support.counting_system import CountingSystem, read_greeting, wait_for_server
+from tests.support.leftovers import remove_leftovers
 
 SERVER = """
 import signal, socketserver, sys, time
@@ -205,7 +207,7 @@ def test_a_killed_harness_leaves_no_traced_server_and_cleanup_removes_its_disks(
         time.sleep(0.02)
     assert not any(map(server.read_stat, processes))
     assert find_remains(run_id)
-    list(ledger.remove_leftovers(run_id))
+    remove_leftovers(run_id)
     while find_remains(run_id) and time.monotonic() < deadline:
         time.sleep(0.02)
     assert find_remains(run_id) == []

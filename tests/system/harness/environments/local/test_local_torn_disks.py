@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.environments import ledger
+from splitbrain.harness.base import ledger
 from splitbrain.harness.environments.docker import torn_writes, unsynced_names
 from splitbrain.harness.environments.docker.node_image import sync_faults
 from splitbrain.harness.environments.docker.volume import DATA, Volume, plan_volumes

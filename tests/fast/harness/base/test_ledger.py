@@ -10,9 +10,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from splitbrain.harness.base import ledger, shutdown
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.environments import ledger
-from splitbrain.harness.environments.ledger import Ledger, LedgerEntry, remove_leftovers, temporary_folder
+from splitbrain.harness.base.ledger import Ledger, LedgerEntry, temporary_folder
+from tests.support.leftovers import remove_leftovers
 
 
 @pytest.fixture(autouse=True)
@@ -34,6 +35,7 @@ def plant_ledger(folder: Path, *entries: LedgerEntry, name: str = "run-00.jsonl"
 
 def test_a_folder_is_written_down_before_it_is_made(monkeypatch: pytest.MonkeyPatch, ledgers: Path) -> None:
     made = []
+    ledger.choose_state_directory()
 
     def mkdir(folder: Path, *_arguments: object, **_settings: object) -> None:
         if folder.name.startswith("splitbrain-run-1-"):
@@ -51,7 +53,7 @@ def test_nothing_is_left_of_a_run_that_is_over(tmp_path: Path, ledgers: Path) ->
     with temporary_folder() as folder:
         (folder / "nodes").mkdir()
         assert folder.stat().st_mode & 0o777 == 0o700
-        assert list(remove_leftovers()) == [], "its harness is alive"
+        assert remove_leftovers() == [], "its harness is alive"
     assert list(ledgers.iterdir()) == list((tmp_path / "tmp").iterdir()) == []
 
 
@@ -61,7 +63,7 @@ def test_a_ledger_in_a_folder_that_others_can_open_is_not_trusted(tmp_path: Path
     victim.mkdir()
     plant_ledger(ledgers, LedgerEntry("folder", str(victim)), mode=mode)
     plant_ledger(tmp_path / "tmp" / f"splitbrain-{os.geteuid()}", LedgerEntry("folder", str(victim)), mode=mode)
-    assert list(remove_leftovers(everything=True)) == []
+    assert remove_leftovers(everything=True) == []
     assert victim.exists()
 
 
@@ -73,11 +75,11 @@ def test_a_ledger_behind_a_link_or_of_another_user_is_not_trusted(
     plant_ledger(tmp_path / "elsewhere", LedgerEntry("folder", str(victim)))
     ledgers.parent.mkdir()
     ledgers.symlink_to(tmp_path / "elsewhere")
-    assert list(remove_leftovers(everything=True)) == []
+    assert remove_leftovers(everything=True) == []
     ledgers.unlink()
     (tmp_path / "elsewhere").rename(ledgers)
     monkeypatch.setattr("os.geteuid", lambda: os.getuid() + 1)
-    assert list(remove_leftovers(everything=True)) == []
+    assert remove_leftovers(everything=True) == []
     assert victim.exists()
 
 
@@ -106,7 +108,7 @@ def test_only_resources_with_our_prefix_are_removed(
     (tmp_path / "splitbrain-link").symlink_to(tmp_path / "precious")
     (tmp_path / "splitbrain-file").touch()
     plant_ledger(ledgers, LedgerEntry(kind, name.format(tmp_path)))
-    assert list(remove_leftovers(everything=True)) == []
+    assert remove_leftovers(everything=True) == []
     assert (tmp_path / "precious").is_dir()
     assert (tmp_path / "splitbrain-file").exists()
 
@@ -114,12 +116,14 @@ def test_only_resources_with_our_prefix_are_removed(
 def test_a_torn_ledger_is_discarded(ledgers: Path) -> None:
     plant_ledger(ledgers, name="torn-00.jsonl").write_bytes(b'{"kind":"fol')
     plant_ledger(ledgers, name="torn-01.jsonl").write_bytes(b'{"kind":"folder","name":"\xa8"}\n')
-    assert list(remove_leftovers()) == []
+    assert remove_leftovers() == []
     assert list(ledgers.iterdir()) == []
 
 
 def test_no_folder_is_created_if_its_entry_does_not_fit_on_the_disk(tmp_path: Path) -> None:
     class AlmostFull(io.BytesIO):
+        name = "ledger"
+
         def write(self, line: bytes) -> int:
             return super().write(line[:5])
 
@@ -138,10 +142,10 @@ def test_a_safe_place_is_found_or_the_run_refuses(
     """The state folder, and then the temporary folder too, already exists with unsafe permissions."""
     fallback = tmp_path / "tmp" / f"splitbrain-{os.geteuid()}"
     plant_ledger(ledgers, mode=0o777)
-    with Ledger():
+    with temporary_folder():
         assert len(list(fallback.iterdir())) == 1
     fallback.chmod(0o755)
-    with pytest.raises(InfrastructureError, match="There is no safe place"), Ledger():
+    with pytest.raises(InfrastructureError, match="There is no safe place"), temporary_folder():
         pass
 
 
@@ -176,7 +180,7 @@ def test_two_cleanups_at_once_do_not_disturb_a_run_that_begins(monkeypatch: pyte
     def flock(file: object, how: int) -> None:
         if not seen:
             seen.extend(ledgers.iterdir())
-            assert list(remove_leftovers()) == []
+            assert remove_leftovers() == []
         lock(file, how)
 
     monkeypatch.setattr(ledger.fcntl, "flock", flock)
@@ -189,7 +193,7 @@ def test_two_cleanups_at_once_do_not_disturb_a_run_that_begins(monkeypatch: pyte
 def test_mounts_are_found_behind_a_link_and_with_a_space(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "with space").mkdir()
     (tmp_path / "link").symlink_to("with space")
-    monkeypatch.setattr("splitbrain.harness.environments.ledger.MOUNTS", tmp_path / "mountinfo")
+    monkeypatch.setattr("splitbrain.harness.base.host_resources.MOUNTS", tmp_path / "mountinfo")
     commands: list[list[str]] = []
     monkeypatch.setattr("splitbrain.harness.base.commands.run", commands.append)
     with temporary_folder(tmp_path / "link") as folder:
@@ -210,7 +214,7 @@ def test_a_folder_that_stays_does_not_stop_the_cleanup(
         ledgers, LedgerEntry("folder", str(stuck)), LedgerEntry("folder", str(second)), name="a-00.jsonl"
     )
     plant_ledger(ledgers, LedgerEntry("folder", str(third)), name="b-00.jsonl")
-    monkeypatch.setattr("splitbrain.harness.environments.ledger.RETRIES_S", (0.0,))
+    monkeypatch.setattr("splitbrain.harness.base.host_resources.RETRIES_S", (0.0,))
 
     def remove_unless_stuck(folder: Path, **_settings: object) -> None:
         if folder != stuck:
@@ -218,6 +222,54 @@ def test_a_folder_that_stays_does_not_stop_the_cleanup(
 
     with monkeypatch.context() as patch, pytest.raises(InfrastructureError, match="stuck could not be removed"):
         patch.setattr("shutil.rmtree", remove_unless_stuck)
-        list(remove_leftovers())
+        remove_leftovers()
     assert [folder for folder in folders if folder.exists()] == [stuck]
     assert list(ledgers.iterdir()) == [kept]
+
+
+@pytest.fixture
+def undone(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The names of the entries that were undone. The undo of an entry named "stuck" fails."""
+    names = []
+
+    def undo(entry: LedgerEntry) -> bool:
+        if entry.name == "stuck":
+            raise InfrastructureError("it is stuck")
+        names.append(entry.name)
+        return True
+
+    monkeypatch.setattr(ledger, "resolve_name", lambda _name: undo)
+    return names
+
+
+def test_only_the_entry_whose_undo_failed_stays_and_is_reported(undone: list[str]) -> None:
+    with pytest.raises(InfrastructureError, match="Cannot undo fault stuck"), Ledger("r1") as entries:
+        for kind, name in [("test data", "table"), ("fault", "first"), ("fault", "stuck"), ("fault", "last")]:
+            entries.add(LedgerEntry(kind, name, remedy=f"repair {name}"))
+    assert undone == ["last", "first", "table"]
+    assert [change.entry.name for change in ledger.list_leftovers()] == ["stuck"]
+    [message] = shutdown.leftovers.values()
+    assert "splitbrain cleanup --run r1" in message and "repair stuck" in message
+
+
+def test_credentials_are_used_by_the_run_but_not_stored(undone: list[str], ledgers: Path) -> None:
+    command = "heal --password hunter22"
+    with Ledger("r1") as entries:
+        entries.add(LedgerEntry("fault", "mark", remedy=command, commands={"lift": command}))
+        [file] = ledgers.iterdir()
+        stored = file.read_bytes()
+    assert b"hunter22" not in stored
+    file.write_bytes(stored)
+    with pytest.raises(InfrastructureError, match="needs credentials"):
+        remove_leftovers()
+    assert undone == ["mark"]
+    assert "heal --password ***" in shutdown.describe_leftovers()
+
+
+def test_a_change_without_an_undo_stays_until_it_is_reported(ledgers: Path) -> None:
+    plant_ledger(ledgers, LedgerEntry(ledger.MANUAL, "some keys", "delete them"))
+    assert remove_leftovers() == []
+    messages: list[str] = []
+    assert list(ledger.undo_leftovers(lambda _change: True, report_manual=messages.append)) == []
+    assert messages == ["Left in place: some keys, of the run run. To undo that, delete them."]
+    assert list(ledgers.iterdir()) == []

@@ -28,7 +28,7 @@ def ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 KILLED = """
 import signal, os
-from splitbrain.harness.environments.ledger import Ledger, temporary_folder
+from splitbrain.harness.base.ledger import Ledger, temporary_folder
 with Ledger("run-7") as ledger, temporary_folder():
     (ledger.make_folder() / "data").write_text("x")
     os.kill(os.getpid(), signal.SIGKILL)

@@ -1,0 +1,72 @@
+"""A registered secret is removed in every spelling, and nothing else is."""
+
+import base64
+import html
+import json
+from urllib.parse import quote, quote_plus
+
+import pytest
+
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base import redaction
+from splitbrain.harness.base.redaction import redact
+from splitbrain.harness.history.header import Header
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.recorder import Recorder
+
+SPELLINGS = {
+    "plain": str,
+    "URL": quote,
+    "form": quote_plus,
+    "URL twice": lambda text: quote(quote(text, safe="")),
+    "HTML": html.escape,
+    "JSON": lambda text: json.dumps(text)[1:-1],
+    "JSON twice": lambda text: json.dumps(json.dumps(text)[1:-1])[1:-1],
+    "bytes": lambda text: repr(text.encode())[2:-1],
+}
+
+
+@pytest.mark.parametrize("spelling", SPELLINGS)
+@pytest.mark.parametrize("secret", ["swordfish", "two words", "p@s/s+w=1", "it's\"<a>&\\b", "größe7x", "20481024"])
+def test_a_secret_is_removed_however_it_is_escaped(secret, spelling):
+    redaction.add(secret)
+    assert redact(f"login ({SPELLINGS[spelling](secret)}) failed") == "login (***) failed"
+
+
+@pytest.mark.parametrize("user", ["a", "ab", "abc"])
+def test_basic_authentication_is_removed_whatever_the_user(user):
+    redaction.add("Canary42xCanary")
+    before, _, after = redact(base64.b64encode(f"{user}:Canary42xCanary".encode()).decode()).partition("***")
+    assert len(before) <= 6 and len(after.rstrip("=")) <= 1
+
+
+def test_a_secret_that_was_cut_off_is_removed_but_not_a_word_that_it_begins_with():
+    redaction.add("postgres42-Canary-77")
+    assert redact("postgres got postgres42-Can… and …2-Canary-77") == "postgres got ***… and …***"
+
+
+@pytest.mark.parametrize("secret", ["1", "postgres"])
+def test_a_common_value_is_removed_only_where_a_credential_stands(secret):
+    redaction.add(secret, "X-Tenant")
+    line = "n1: user {0} in term {0}: db://{0}:{1}@db/{0} password={1} {{'X-Tenant': '{1}'}} Authorization: Bearer {1}"
+    assert redact(line.format(secret, secret)) == line.format(secret, "***")
+
+
+def test_only_credentials_are_taken_from_an_environment():
+    redaction.add_environment(
+        {"DB_PASS": "first11", "DSN": "db://me@example.com:second22@db", "PWD": "/third33", "TOKEN_FILE": "fourth44"}
+    )
+    assert redact("first11 second22 /third33 fourth44") == "*** *** /third33 fourth44"
+
+
+def test_neither_values_nor_verdicts_are_changed(tmp_path):
+    for secret in ("Canary42x", "mismatch", "violation", "12345678"):
+        redaction.add(secret)
+    run = Run(tmp_path)
+    recorder = Recorder(run.history_path, Header(), lambda: 0)
+    recorder.record(Op(process=0, f="cas", value=["Canary42x", 12345678]).fail("mismatch: Canary42x"))
+    recorder.close()
+    event = json.loads(run.history_path.read_bytes().splitlines()[1])
+    assert (event["value"], event["error"]) == (["Canary42x", 12345678], "mismatch: ***")
+    verdict = b'{"outcome": "violation", "seed": 12345678, "reason": "%s"}'
+    assert run.write("verdict.json", verdict % b"Canary42x").read_bytes() == verdict % b"***"
