@@ -258,8 +258,6 @@ class _Runner:
 
     def _make_cases(self) -> None:
         while not (self.result.is_interrupted or self._campaign.is_over or self._is_late()):
-            if self._has_leftovers:
-                raise UndoError("A run could not undo its changes to the target, so no further run was started.")
             self._start_cases()
             if not self._running:
                 return
@@ -272,6 +270,8 @@ class _Runner:
             for future in [future for future in self._running if future.done()]:
                 self._receive(future)
             self._deliver_arrived(in_order=self._campaign.is_in_order)
+            if self._has_leftovers:
+                raise UndoError("A change to the target could not be undone, so no further run was started.")
 
     def _is_late(self) -> bool:
         return self._campaign.is_late(has_workers=self._has_workers)
