@@ -18,24 +18,34 @@ import re
 import secrets
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 from urllib.parse import parse_qsl, unquote
 
 from splitbrain.harness.base import passwords, registry
 from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.errors import PlanError, SetupError, suggest_name
+from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.product_protocol import Members, members_at
-from splitbrain.harness.interfaces.protocols import Client, Cluster
+from splitbrain.harness.interfaces.product_protocol import LOOPBACK, Members, members_at
+from splitbrain.harness.interfaces.protocols import CLIENTS, Client, Cluster
 from splitbrain.harness.interfaces.system import GivenClients, System
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.choices import insert_values
 from splitbrain.harness.products.client_programs import CLIENT, format_address
+from splitbrain.harness.products.url_tls import (
+    ENCRYPTED,
+    TlsMode,
+    TlsParameter,
+    check_tls_mode,
+    normalize_tls_parameters,
+)
 
 SCHEME: Final = re.compile(r"([A-Za-z][\w+.-]*)://")
 BEGINS_QUERY: Final = re.compile(r"\?[\w.-]+=")
+STRAY_PARAMETER: Final = re.compile(r"[?&;#][\w.-]+=")
+"""A parameter after the wrong separator. It would become part of the path, or of another value."""
 HOST_AND_PORT: Final = re.compile(
     r"(?:\[(?P<ipv6>[^\]]+)\]|(?P<host>\{host\}|(?:[\w.-]|\{node\})+))(?::(?P<port>\{port\}|\d{1,5}))?"
 )
@@ -47,8 +57,6 @@ NOT_ALLOWED: Final = re.compile(
 """Errors that waiting rarely cures."""
 NOT_ALLOWED_S: Final = 8.0
 """How long such an error may last. A server that is new may still be creating its accounts."""
-WITHOUT_TLS: Final = ("false", "disable", "disabled", "allow", "prefer", "preferred")
-"""The values of a parameter about TLS that do not demand it, in the spellings of all drivers."""
 RETRY_S: Final = 0.2
 REMOVE_S: Final = 15.0
 CALL_S: Final = 5.0
@@ -93,7 +101,7 @@ def parse_url(text: str) -> ClientUrl:
     """Parse a value of `--client`. The user, the password and a parameter may each be a variable, such as $SECRET.
 
     Raises:
-        PlanError: A host is malformed, or a variable is not set.
+        PlanError: A host or a parameter is malformed, or a variable is not set.
 
     >>> parse_url("postgresql://app:p%40ss@{host}:{port}/shop")
     ClientUrl(scheme='postgresql', hosts=(('{host}', '{port}'),), user='app', path='shop')
@@ -116,22 +124,27 @@ def parse_url(text: str) -> ClientUrl:
                 f" as in {scheme}://{{host}}:{{port}}."
             )
         hosts.append((match["ipv6"] or match["host"], match["port"] or ""))
+    if "?" in path or any(STRAY_PARAMETER.search(part) for part in [path, *query.split("&")]):
+        raise PlanError("--client: write parameters as ?NAME=VALUE&NAME=VALUE. Percent-encode any other ? & ; #.")
     return ClientUrl(
         scheme=scheme.lower(),
         hosts=tuple(hosts),
         user=_read_variable(user) or unquote(user),
         password=_read_variable(password) or unquote(password),
         path=unquote(path),
-        parameters={name: _read_variable(value) or value for name, value in parse_qsl(query)},
+        parameters=_parse_query(query),
     )
 
 
-def _asks_for_tls(url: ClientUrl) -> bool:
-    """Whether a driver is told to use TLS. https:// does not count: its client checks the node's name anyway."""
-    if url.scheme in ("rediss", "valkeys"):
-        return True
-    values = [value for name, value in url.parameters.items() if re.search("ssl|tls|cert", name, re.IGNORECASE)]
-    return any(value.lower() not in WITHOUT_TLS for value in values)
+def _parse_query(query: str) -> dict[str, str]:
+    parameters: dict[str, str] = {}
+    for name, value in parse_qsl(query, keep_blank_values=True):
+        if not value:
+            raise PlanError(f"--client: the parameter {name!r} has no value.")
+        if name.lower() in map(str.lower, parameters):
+            raise PlanError(f"--client: the parameter {name!r} is given twice.")
+        parameters[name] = _read_variable(value) or value
+    return parameters
 
 
 def _read_variable(text: str) -> str:
@@ -154,7 +167,9 @@ class UrlClients(System):
     correct server is linearizable.
 
     Attributes:
-        known_parameters: What the URL may have after its question mark; None if the driver decides.
+        tls_parameters: The TLS parameters that the URL may have, by name.
+        known_parameters: Its other parameters; None if `check_login` leaves that to the driver.
+        tls_mode: The mode that the URL selects.
         tells_roles: Whether `status` works with the URL's login, so that the nodes can say whether they lead.
         url: The user's URL.
         data_name: The name of the run's table, topic or range of keys.
@@ -163,6 +178,7 @@ class UrlClients(System):
 
     keeps_runs_apart = True
     has_shards = True  # the user's servers may be sharded
+    tls_parameters: Mapping[str, TlsParameter] = {}
     known_parameters: Collection[str] | None = ()
     tells_roles = False
 
@@ -170,22 +186,37 @@ class UrlClients(System):
         """Take the URL, and the options that the plan has set.
 
         Raises:
-            PlanError: The URL has a parameter that these clients do not know.
+            PlanError: The URL has a parameter that these clients do not know, or invalid TLS parameters.
         """
         super().__init__()
-        self.url = url
-        if _asks_for_tls(url):
+        if self.known_parameters is not None:
+            known = {*self.known_parameters, *self.tls_parameters}
+            for name in url.parameters:
+                if name not in known:
+                    raise PlanError(f"--client: {url.scheme}:// has no parameter {name!r}.{suggest_name(name, known)}")
+        self.url = replace(url, parameters=normalize_tls_parameters(url.parameters, self.tls_parameters))
+        self.tls_mode = self.find_tls_mode()
+        check_tls_mode(self.tls_mode, self.url.parameters, self.tls_parameters)
+        if self.tls_mode in ENCRYPTED:
             self.why_no_proxy = "with TLS, clients may check the server's name, which a proxy does not have"
         self.data_name = ""
         self.servers: Cluster | None = None
         self._half_prepared: Cluster | None = None  # where `prepare` has failed, perhaps after it created something
         self._has_reported_role = False
-        known = self.known_parameters
-        for name in url.parameters:
-            if known is not None and name not in known:
-                raise PlanError(f"--client: {url.scheme}:// has no parameter {name!r}.{suggest_name(name, known)}")
 
     # ── what a protocol implements ───────────────────────────────────────────────────────────────────────────────────
+
+    def find_tls_mode(self) -> TlsMode:
+        """Return the mode that `url` selects according to the driver's documentation."""
+        return TlsMode.OFF
+
+    def keeps_name_behind_proxy(self) -> bool:
+        """Whether TLS still verifies the URL's host name when clients connect to the proxy of client faults."""
+        return all(host == LOOPBACK for host, _ in self.url.hosts)
+
+    def check_login(self) -> None:
+        """Raise any exception if the driver rejects the URL's parameters. It must not connect."""
+        self.build_login()
 
     def build_login(self) -> Mapping[str, Any]:
         """Translate the URL into arguments of the driver. The product's code finds them in `Members.login`."""
@@ -338,6 +369,13 @@ def with_url_clients(system: System, clients: UrlClients, plan: Plan) -> System:
     if environment_traits(plan.on).is_simulated:
         raise PlanError("A URL needs real servers, so it cannot be used in the simulation: add --on local.")
     clients.check_plan(plan)
+    if clients.tls_mode is TlsMode.VERIFY_NAME and not clients.keeps_name_behind_proxy():
+        for name in plan.nemesis:
+            if CLIENTS in find_fault(name).needs:
+                raise PlanError(
+                    f"The fault {name} sends clients through a proxy, so TLS would verify the certificate for"
+                    f" {LOOPBACK} instead of the server's name. Choose other faults."
+                )
     given = _GivenUrl(system, clients, plan)
     changed = system.with_clients(given)
     changed.operations = clients.operations
@@ -369,6 +407,10 @@ class _GivenUrl(GivenClients):
 
     async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
         deadline_s = asyncio.get_running_loop().time() + timeout_s - CALL_S
+        try:
+            self._clients.check_login()
+        except Exception as error:  # a driver may raise anything
+            raise PlanError(f"--client: the driver rejects the URL's parameters: {_describe(error)}.") from error
         await super().wait_ready(cluster, options, timeout_s)
         if self._clients.servers is None:
             await self._clients.begin_run(cluster, options, deadline_s)

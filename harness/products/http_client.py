@@ -30,7 +30,7 @@ from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.products.client_programs import NamesOperations, format_address
-from splitbrain.harness.products.client_urls import ClientUrl, UrlClients
+from splitbrain.harness.products.client_urls import NOT_ALLOWED_S, ClientUrl, UrlClients
 from splitbrain.harness.products.http import CUT_OFF, open_pool, send_request
 from splitbrain.harness.products.http_requests import (
     OPTIONS,
@@ -42,6 +42,7 @@ from splitbrain.harness.products.http_requests import (
     list_declared,
     parse_api,
 )
+from splitbrain.harness.products.url_tls import TlsMode
 from splitbrain.harness.verdicts.guarantees import find_covering
 
 if TYPE_CHECKING:
@@ -90,11 +91,18 @@ class HttpByUrl(UrlClients):
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
         super().__init__(url, options)
         self.ports = {"client": USUAL_PORTS[url.scheme]}
+        self.why_no_proxy = ""
         declared = [f for f in WORKLOADS if f in list_declared(options)]
         if declared == ["increment"] and not (options.get("http_read") or options.get("http_read_counter")):
             self.defaults = {"workload": "ids"}
         elif declared:
             self.defaults = {"workload": WORKLOADS[declared[0]]}
+
+    def find_tls_mode(self) -> TlsMode:
+        return TlsMode.VERIFY_NAME if self.url.scheme == "https" else TlsMode.OFF
+
+    def keeps_name_behind_proxy(self) -> bool:
+        return True
 
     def check_plan(self, plan: Plan) -> None:
         """Raise `PlanError` if a request is malformed, or the workload needs one that the plan lacks."""
@@ -135,7 +143,7 @@ class HttpClient:
         self._cluster = cluster
         self._home = home
         self._timeout_s = max(deadline_s - MARGIN_S, deadline_s / 2)
-        self._pools: dict[tuple[str, int], HTTPConnectionPool] = {}
+        self._pools: dict[tuple[str, int, str | None], HTTPConnectionPool] = {}
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="http-client")
 
     async def invoke(self, op: Op) -> Op:
@@ -173,11 +181,15 @@ class HttpClient:
         path = quote(f"/{url.path}".rstrip("/")) + path
         headers = self._service.build_headers(node) | headers
         member = self._service.members_of(self._cluster)[node]  # a restarted container may have a new address
-        address = (member.host, member.ports["client"])
-        if address not in self._pools:
-            certified_name = urlsplit(f"//{headers['Host']}").hostname if url.scheme == "https" else None
-            self._pools[address] = open_pool(*address, self._timeout_s, certified_name)
-        send = partial(send_request, self._pools[address], request.method, path, body, headers, self._timeout_s)
+        certified_name = None
+        if self._service.tls_mode is TlsMode.VERIFY_NAME:
+            certified_name = urlsplit(f"//{headers['Host']}").hostname
+            if not certified_name:
+                raise PlanError("With https://, a Host header must name the host of the server's certificate.")
+        key = (member.host, member.ports["client"], certified_name)
+        if key not in self._pools:
+            self._pools[key] = open_pool(member.host, member.ports["client"], self._timeout_s, certified_name)
+        send = partial(send_request, self._pools[key], request.method, path, body, headers, self._timeout_s)
         reply: tuple[int, Any] = await call(send, threads=self._thread)
         return reply
 
@@ -390,6 +402,8 @@ class Trial:
         request = self._find_request(f)
         sent = f"`{request.method} {request.path}` ({request.option} in a plan)"
         answer = f"{self._name(f)} got `{error}` from {self._node}, for {sent}"
+        if error.startswith("SSLCertVerificationError"):  # a service that is starting may still have a placeholder
+            self._deadline_s = min(self._deadline_s, asyncio.get_running_loop().time() + NOT_ALLOWED_S)
         if is_final and not is_refusal:
             raise SetupError(f"{answer}. {advice} If it means that nothing was done, list it in --http-refused.")
         raise _NotServedError(answer)

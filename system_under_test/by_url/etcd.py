@@ -6,10 +6,11 @@ run's name, for an account that may write only there. Clients never compact, sin
 
 from __future__ import annotations
 
-import ssl
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Mapping
 from contextlib import closing
+from functools import cached_property
+from ssl import SSLContext
 from typing import Any
 
 from urllib3 import HTTPConnectionPool
@@ -17,6 +18,14 @@ from urllib3 import HTTPConnectionPool
 from splitbrain.harness import products as sb
 from splitbrain.harness.interfaces.system import STATUS_S
 from splitbrain.harness.products.client_urls import CALL_S, UrlClients
+from splitbrain.harness.products.url_tls import (
+    CA_FILE,
+    CLIENT_FILE,
+    ENCRYPTED,
+    TlsMode,
+    TlsParameter,
+    make_client_context,
+)
 from splitbrain.system_under_test.etcd import READ, EtcdStore, ask, encode_range, read_status
 from splitbrain.system_under_test.etcd_watch import WatchableEtcd
 
@@ -66,19 +75,25 @@ class PrefixedEtcdStore(EtcdStore):
 class EtcdByUrl(UrlClients, WatchableEtcd):
     """etcd, through its JSON gateway."""
 
-    known_parameters = ("cacert", "cert", "key")
+    tls_parameters = {
+        "cacert": CA_FILE,
+        "cert": CLIENT_FILE,
+        "key": TlsParameter(ENCRYPTED, is_path=True, needs="cert"),
+    }
     options = (READ,)
     operations = WatchableEtcd.operations - {"compact"}
     tells_roles = True
 
+    def find_tls_mode(self) -> TlsMode:
+        return TlsMode.VERIFY_NAME if self.url.parameters else TlsMode.OFF
+
     def build_login(self) -> Mapping[str, Any]:
-        parameters = self.url.parameters
-        if not parameters:
-            return {}
-        tls = ssl.create_default_context(cafile=parameters.get("cacert"))
-        if "cert" in parameters:
-            tls.load_cert_chain(parameters["cert"], parameters.get("key"))
-        return {"tls": tls}
+        return {} if self.tls_mode is TlsMode.OFF else {"tls": self._tls_context}
+
+    @cached_property
+    def _tls_context(self) -> SSLContext:
+        given = self.url.parameters
+        return make_client_context(self.tls_mode, given.get("cacert"), given.get("cert"), given.get("key"))
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
         """Wait until every member has a majority behind it, and see that the account may write."""

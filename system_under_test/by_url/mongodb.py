@@ -5,6 +5,7 @@ Clients connect directly to each node, so the nodes must be all members of a rep
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
@@ -17,8 +18,18 @@ from pymongo.write_concern import WriteConcern
 
 from splitbrain.harness import products as sb
 from splitbrain.harness.interfaces.system import STATUS_S
-from splitbrain.harness.products.client_urls import CALL_S, UrlClients
+from splitbrain.harness.plan import Setting
+from splitbrain.harness.products.client_urls import CALL_S, ClientUrl, UrlClients
 from splitbrain.harness.products.sql import READ_OPTION
+from splitbrain.harness.products.url_tls import (
+    CA_FILE,
+    CLIENT_FILE,
+    ENCRYPTED,
+    NAME_UNCHECKED,
+    VERIFIED,
+    TlsMode,
+    TlsParameter,
+)
 from splitbrain.system_under_test.mongodb import CAUSAL_SESSIONS, READ_CONCERN, WRITE_CONCERN, Mongodb
 from splitbrain.system_under_test.mongodb_client import DATABASE, MongodbStore
 
@@ -30,16 +41,43 @@ class MongodbByUrl(UrlClients, Mongodb):
     """MongoDB, and servers that speak its protocol."""
 
     known_parameters = None
+    tls_parameters = {
+        **dict.fromkeys(("tls", "ssl"), TlsParameter(choices={"true": ENCRYPTED, "false": {TlsMode.OFF}})),
+        **dict.fromkeys(("tlscafile", "tlscrlfile"), CA_FILE),
+        "tlscertificatekeyfile": CLIENT_FILE,
+        "tlscertificatekeyfilepassword": TlsParameter(ENCRYPTED, needs="tlscertificatekeyfile"),
+        "tlsinsecure": TlsParameter(choices={"true": {TlsMode.UNVERIFIED}, "false": {TlsMode.VERIFY_NAME}}),
+        "tlsallowinvalidcertificates": TlsParameter(choices={"true": {TlsMode.UNVERIFIED}, "false": VERIFIED}),
+        "tlsallowinvalidhostnames": TlsParameter(choices={"true": NAME_UNCHECKED, "false": {TlsMode.VERIFY_NAME}}),
+        "tlsdisableocspendpointcheck": TlsParameter(choices={"true": ENCRYPTED, "false": VERIFIED}),
+    }
     options = (WRITE_CONCERN, READ_CONCERN, CAUSAL_SESSIONS, replace(READ_OPTION, default="primary"))
     tells_roles = True
     _is_standalone = False
+
+    def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
+        parameters = {name.lower(): value for name, value in url.parameters.items()}
+        super().__init__(dataclasses.replace(url, parameters=parameters), options)
+
+    def find_tls_mode(self) -> TlsMode:
+        """Any TLS parameter turns TLS on, unless `tls` or `ssl` is false."""
+        given = self.url.parameters
+        if "false" in (given.get("tls"), given.get("ssl")) or given.keys().isdisjoint(self.tls_parameters):
+            return TlsMode.OFF
+        if "true" in (given.get("tlsinsecure"), given.get("tlsallowinvalidcertificates")):
+            return TlsMode.UNVERIFIED
+        return TlsMode.VERIFY_CA if given.get("tlsallowinvalidhostnames") == "true" else TlsMode.VERIFY_NAME
+
+    def check_login(self) -> None:
+        MongoClient(**{**self.build_login(), "connect": False}).close()
 
     def build_login(self) -> Mapping[str, Any]:
         login = {}
         if self.url.user:
             login = {"username": self.url.user, "password": self.url.password, "authsource": self.url.path or "admin"}
-        parameters = {name.lower(): value for name, value in self.url.parameters.items()}
-        return login | {name: value for name, value in parameters.items() if name not in IGNORED_PARAMETERS}
+        if self.tls_mode in ENCRYPTED:
+            login["tls"] = "true"
+        return login | {name: value for name, value in self.url.parameters.items() if name not in IGNORED_PARAMETERS}
 
     def find_level(self, options: Mapping[str, Any]) -> str:
         is_snapshot = options["read_concern"] in ("linearizable", "snapshot")

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness import products as sb
 from splitbrain.harness.products.client_urls import CALL_S, UrlClients
+from splitbrain.harness.products.url_tls import TlsMode
 from splitbrain.system_under_test.nats import READ, REPLICAS_MAX, Nats, dial, try_to_create_bucket
 
 REPLICAS = sb.Option(
@@ -25,6 +26,10 @@ class NatsByUrl(UrlClients, Nats):
 
     known_parameters = ("token", "creds")
     options = (replace(READ, default="leader"), REPLICAS)
+
+    def find_tls_mode(self) -> TlsMode:
+        """The driver uses TLS if the server requires it, and then verifies the certificate and the host name."""
+        return TlsMode.OPTIONAL
 
     def build_login(self) -> Mapping[str, Any]:
         login = {

@@ -19,9 +19,20 @@ from splitbrain.harness.interfaces.product_protocol import Address
 from splitbrain.harness.interfaces.system import STATUS_S
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.client_urls import CALL_S, ClientUrl, UrlClients
+from splitbrain.harness.products.url_tls import (
+    CA_FILE,
+    CLIENT_FILE,
+    ENCRYPTED,
+    NAME_UNCHECKED,
+    VERIFIED,
+    TlsMode,
+    TlsParameter,
+)
 from splitbrain.system_under_test.redis import Redis, RedisStore, dial, find_error_code
 
 REDIRECTIONS_MAX = 5
+TRUE = ("true", "t", "yes", "y", "on", "1")
+FALSE = ("false", "f", "no", "n", "off", "0")
 WAIT_REPLICAS = sb.Option(
     name="wait_replicas",
     default=0,
@@ -127,7 +138,17 @@ class RedisByUrl(UrlClients, sb.KeyValue):
     """
 
     ports = {"client": 6379}
-    known_parameters = ("ssl_ca_certs", "ssl_cert_reqs", "ssl_check_hostname", "ssl_certfile", "ssl_keyfile")
+    tls_parameters = {
+        "ssl_ca_certs": CA_FILE,
+        "ssl_cert_reqs": TlsParameter(
+            choices={"none": {TlsMode.UNVERIFIED}, "optional": VERIFIED, "required": VERIFIED}
+        ),
+        "ssl_check_hostname": TlsParameter(
+            choices={word: {TlsMode.VERIFY_NAME} if word in TRUE else NAME_UNCHECKED for word in TRUE + FALSE}
+        ),
+        "ssl_certfile": CLIENT_FILE,
+        "ssl_keyfile": TlsParameter(ENCRYPTED, is_path=True, needs="ssl_certfile"),
+    }
     options = (WAIT_REPLICAS,)
     operations = Redis.operations
     has_versions = False
@@ -143,17 +164,23 @@ class RedisByUrl(UrlClients, sb.KeyValue):
         if self.url.path and not self.url.path.isdecimal():
             raise PlanError(f"--client: the database of {self.url.scheme}:// is a number, not {self.url.path!r}.")
 
+    def find_tls_mode(self) -> TlsMode:
+        given = self.url.parameters
+        if self.url.scheme not in ("rediss", "valkeys"):
+            return TlsMode.OFF
+        if given.get("ssl_cert_reqs") == "none":
+            return TlsMode.UNVERIFIED
+        return TlsMode.VERIFY_CA if given.get("ssl_check_hostname") in FALSE else TlsMode.VERIFY_NAME
+
     def build_login(self) -> Mapping[str, Any]:
-        login: dict[str, Any] = {
+        return {
             "username": self.url.user or None,
             "password": self.url.password or None,
             "db": int(self.url.path or 0),
-            "ssl": self.url.scheme in ("rediss", "valkeys"),
             **self.url.parameters,
+            "ssl": self.tls_mode in ENCRYPTED,
+            "ssl_check_hostname": self.tls_mode is TlsMode.VERIFY_NAME,
         }
-        if "ssl_check_hostname" in login:
-            login["ssl_check_hostname"] = login["ssl_check_hostname"].lower() != "false"
-        return login
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
         """Find out whether the servers are in cluster mode, and see that they take a write."""

@@ -48,6 +48,25 @@ def test_a_url_has_a_login_from_variables_and_several_hosts(monkeypatch) -> None
         ("redis://:$NO_SUCH_VARIABLE@db", "is not set"),
         ("redis://db/zero", "is a number"),
         ("etcd://db?cacrt=x", "Did you mean 'cacert'"),
+        ("mysql://db?ssl-mode=VERIFY-IDENTITY", "must be one of"),
+        ("mysql://db?ssl-mode=", "has no value"),
+        ("mysql://db/shop?ssl&ssl-mode=REQUIRED", "NAME=VALUE"),
+        ("mysql://db?ssl-mode=PREFERRED&ssl-ca=/dev/null", "ssl-ca contradicts"),
+        ("postgresql://db/shop&sslmode=require", "NAME=VALUE"),
+        ("postgresql://db?slmode=require", "Did you mean 'sslmode'"),
+        ("postgresql://db?sslrootcert=/dev/null", "fallback to plaintext"),
+        ("postgresql://db?sslmode=require&sslrootcert=missing.pem", "cannot be read"),
+        ("redis://db?ssl_cert_reqs=required", "selects no TLS"),
+        ("rediss://db?ssl_cert_reqs=none&ssl_check_hostname=true", "ssl_check_hostname contradicts"),
+        ("mongodb://db?tls=true&TLS=false", "given twice"),
+        ("mongodb://db?tls=true&ssl=false", "tls contradicts"),
+        ("mongodb://db?appName=x;tls=true", "NAME=VALUE"),
+        ("etcd://db?key=/dev/null", "needs cert"),
+        ("kafka://app:secret@db?ssl.ca.location=/dev/null", "selects no TLS"),
+        ("kafka://db?ssl=true", "no TLS parameter"),
+        ("zookeeper://db?use_ssl=true", "no parameter"),
+        ("nats://db?tls=true", "no parameter"),
+        ("https://db?verify=false", "no parameter"),
     ],
 )
 def test_a_wrong_url_is_refused(url: str, message: str) -> None:
@@ -132,6 +151,14 @@ def test_statements_and_ranges_stay_within_the_data_of_the_run() -> None:
 @pytest.mark.parametrize(("mode", "has_tls"), [("DISABLED", False), ("PREFERRED", False), ("REQUIRED", True)])
 def test_only_tls_keeps_the_proxy_out(mode: str, has_tls: bool) -> None:
     assert bool(find_url_clients({"client": f"mysql://db?ssl-mode={mode}"}).why_no_proxy) == has_tls
+
+
+@pytest.mark.parametrize("url", ["rediss://db", "postgresql://db1,db2?sslmode=verify-full"])
+def test_client_faults_are_rejected_if_tls_would_verify_the_name_of_the_proxy(url: str) -> None:
+    settings = {"options": {"client": url}, "own_faults": {"nothing": {"inject": "true", "lift": "true"}}}
+    assert list(Swarm(settings).faults.names) == ["nothing"]
+    with pytest.raises(PlanError, match="instead of the server's name"):
+        resolve({**settings, "nemesis": ["nothing", "lost-answer"]})
 
 
 def test_a_refused_login_that_passes_does_not_shorten_the_start_limit(monkeypatch) -> None:
