@@ -180,6 +180,7 @@ class Galera(family.MysqlClients):
 
     # A node that returns receives the writes that it missed on "catch-up" (IST), or all data on "copy" (SST).
     ports = {"client": 3306, "peer": 4567, "catch-up": 4568, "copy": 4444}
+    internal_ports = ("peer", "catch-up", "copy")
     lifecycle = sb.Lifecycle(
         start_s=180, elect_s=10, recover_s=120, are_estimates=True, may_lose_majority=False, crash_log=family.CRASH_LOG
     )

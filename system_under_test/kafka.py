@@ -219,6 +219,7 @@ class Kafka(sb.System):
     executables = ["java", f"{LIBRARIES}/kafka_*.jar"]
 
     ports = PORTS
+    internal_ports = ("peer", "controller")
     lifecycle = sb.Lifecycle(
         start_s=180,
         elect_s=8,

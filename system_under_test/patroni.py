@@ -166,6 +166,7 @@ class Patroni(PostgresClients):
 
     # "client" is PostgreSQL's, "rest" is Patroni's, and the other two are etcd's.
     ports = {"client": 5432, "rest": 8008, "etcd": 2379, "peer": 2380}
+    internal_ports = ("peer", "etcd")
     # A fail-over begins only when the leader lock has expired, after up to 20 s.
     lifecycle = sb.Lifecycle(start_s=240, elect_s=40, recover_s=60, are_estimates=True)
     defaults = {"time_limit_s": 120.0}  # a fault waits a third of the run for a fail-over

@@ -215,6 +215,7 @@ class ZooKeeper(sb.KeyValue):
     executables = ["java", DEBIAN_JAR]
 
     ports = {"client": 2181, "peer": 2888, "election": 3888}
+    internal_ports = ("peer", "election")
     lifecycle = sb.Lifecycle(
         start_s=120,
         elect_s=8,

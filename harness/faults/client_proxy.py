@@ -3,7 +3,7 @@
     async with ClientProxy.open(cluster, members) as proxy:
         proxy.cluster.address("n1")         # ("127.0.0.1", 41213), which leads to n1
 
-Only a run whose plan has such a fault opens one. It listens on loopback, at one port for each port of each node.
+Only a run whose plan has such a fault opens one. It listens on loopback, and only for the nodes that clients call.
 
 It knows no protocol. A *message* is what one read returns: a request if the client sent it, and else an answer. A
 connection that has lost a message never delivers another, because TCP leaves no gaps, and reorders nothing.
@@ -18,7 +18,7 @@ import asyncio
 import socket
 import struct
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import Any, Final, Literal, Protocol
 
@@ -83,22 +83,29 @@ class ClientProxy:
 
     @classmethod
     @asynccontextmanager
-    async def open(cls, cluster: Cluster, members: Members) -> AsyncIterator[ClientProxy]:
+    async def open(
+        cls, cluster: Cluster, members: Members, needed: Collection[str] = ("client",)
+    ) -> AsyncIterator[ClientProxy]:
         """Listen, and make `cluster.for_clients()` lead to the proxy."""
-        async with cls.listen(cluster, members) as proxy:
+        async with cls.listen(cluster, members, needed) as proxy:
             cluster.proxy = proxy
             yield proxy
 
     @classmethod
     @asynccontextmanager
-    async def listen(cls, cluster: Cluster, members: Members) -> AsyncIterator[ClientProxy]:
-        """Listen for every port of the `members`. Only those who use the proxy's own `cluster` pass it."""
+    async def listen(
+        cls, cluster: Cluster, members: Members, needed: Collection[str] = ("client",)
+    ) -> AsyncIterator[ClientProxy]:
+        """Listen for the ports whose names are `needed`. Only those who use the proxy's own `cluster` pass it."""
         seen = Members((), formed=True, password=members.password, behind=members)
         proxy = cls(_ProxiedCluster(cluster, seen))
         async with AsyncExitStack() as stack:
             for node in members.nodes:
+                if node.name in cluster.uncalled:
+                    seen.nodes += (node,)
+                    continue
                 ports = {}
-                for name in node.ports:
+                for name in sorted(node.ports.keys() & needed):
                     listener = _Listener(proxy, node.name, _locate(cluster, node, name))
                     ports[name] = await stack.enter_async_context(listener.listening())
                 proxied: Any = _ProxiedNode(node, ports, seen)
@@ -234,7 +241,7 @@ class _ProxiedCluster(Cluster):
         self.members: Members = members
 
     def address(self, node: str) -> tuple[str, int]:
-        return LOOPBACK, self.members[node].ports["client"]
+        return self.members[node].host, self.members[node].ports["client"]
 
 
 class _ProxiedNode:

@@ -104,6 +104,7 @@ class System:
         may_hold_old_data: Whether new servers may find the data of earlier runs. Each run then uses keys of its own.
         keeps_runs_apart: Whether its clients work under a new name in each run, so that their keys need no prefix.
         ports: Port numbers by name. "client" is required; "peer" is what the fault `port` cuts if there is one.
+        internal_ports: The names of the ports that only nodes connect to. No tunnel or proxy forwards them.
         programs: The names of the programs that each node runs, in the order in which they start.
         executables: What must be installed for local and ssh: names on PATH, or absolute paths, which may be globs.
         search_path: Folders that local and ssh search before PATH. They may be globs, and `{version}` is filled in.
@@ -154,6 +155,7 @@ class System:
     may_hold_old_data: bool = False
     keeps_runs_apart: bool = False
     ports: Mapping[str, int] = MappingProxyType({"client": 7000})
+    internal_ports: Sequence[str] = ("peer",)
     programs: Sequence[str] = (SERVER,)
     executables: Sequence[str] = ()
     search_path: Sequence[str] = ()
@@ -521,6 +523,14 @@ class System:
         if status.missing and not status.version:
             return None  # it may still be starting
         return status.version
+
+    def list_needed_ports(self, *, is_called: bool) -> set[str]:
+        """Return the names of a node's ports that this machine connects to. Tunnels and proxies forward only these.
+
+        Args:
+            is_called: Whether clients call the node. By default it makes no difference: `status` asks every node.
+        """
+        return set(self.ports).difference(self.internal_ports)
 
     def members_of(self, cluster: Cluster) -> Members:
         """Return the nodes of a cluster, as this system sees them."""

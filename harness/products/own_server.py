@@ -36,6 +36,7 @@ from splitbrain.harness.products.client_programs import format_address
 from splitbrain.harness.products.placeholders import (
     fill_placeholders,
     list_port_names,
+    names_address,
     refuse_typos,
     refuse_unknown_ports,
     treats_first_apart,
@@ -131,6 +132,7 @@ class OwnServer(System):
     defaults = MappingProxyType({"on": "local"})
     ports: Mapping[str, int] = MappingProxyType({"client": DEFAULT_PORT})
     data = "/var/lib/splitbrain"
+    _fault_commands: Sequence[str] = ()
     options = (
         Option("server", "", "command that starts a node: fills in {node} {host} {port} {peers} {data}"),
         Option("upgrade_server", "", "command of the next version, which replaces node after node during the run"),
@@ -184,6 +186,9 @@ class OwnServer(System):
         system = copy.copy(self)
         system.settings = settings
         system.ports = ports
+        system._fault_commands = [
+            text for own in plan.list_own_faults().values() for text in own.list_commands().values()
+        ]
         system.has_shards = bool(settings["leader_command"])  # the answers will show
         system.only_leader_answers = bool(settings["only_leader_answers"])
         # Outside a container, a server that is not given our folder may have one of its own.
@@ -230,6 +235,17 @@ class OwnServer(System):
         return files
 
     # ── asking servers ───────────────────────────────────────────────────────────────────────────────────────────────
+
+    def list_needed_ports(self, *, is_called: bool) -> set[str]:
+        """Return the client port, and the ports that the user's commands on this machine name."""
+        settings = self.settings
+        for_any_node = " ".join([settings["leader_command"], *self._fault_commands])
+        if not is_called:
+            return {"client"} if names_address(insert_values(for_any_node)) else set()
+        if treats_first_apart(settings["server"]):
+            return set(self.ports)  # `start` waits until any port of the first node is open
+        on_this_machine = f"{for_any_node} {settings['init_command']} {settings['ready_command']}"
+        return {"client", *list_port_names(insert_values(on_this_machine))}
 
     def describe_delay(self, timeout_s: float) -> str:
         return f"The servers were not ready after {timeout_s:g} s"

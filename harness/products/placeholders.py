@@ -128,6 +128,11 @@ def list_port_names(command: str) -> list[str]:
     return [name for name in dict.fromkeys(names) if name != CLIENT_PORT]
 
 
+def names_address(command: str) -> bool:
+    """Whether a command has a placeholder for the host or the port of a node."""
+    return any(match[1] in ("host", "port", *LISTS) for match in OPENING.finditer(command))
+
+
 def treats_first_apart(command: str) -> bool:
     """Whether the first node runs another command than the others."""
     return any(match[1] in CONDITIONS for match in OPENING.finditer(command))

@@ -238,7 +238,7 @@ class Controller:
         """Return a context in which clients pass a proxy, if the plan's faults need one."""
         if CLIENTS not in self.environment.needs:
             return nullcontext()
-        return ClientProxy.open(cluster, self.system.members_of(cluster))
+        return ClientProxy.open(cluster, self.system.members_of(cluster), self.system.list_needed_ports(is_called=True))
 
     async def _test_cluster(self, cluster: Cluster, streams: Streams, stop: asyncio.Event) -> None:
         """Run the phases from "set up" to "final reads"."""

@@ -27,7 +27,7 @@ from splitbrain.harness.environments.docker.containers import run_labels
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.engine import ALREADY_IN_STATE, ENGINE_ERRORS, format_error
 from splitbrain.harness.environments.docker.host import ContainerOnHost, why_no_host_access
-from splitbrain.harness.environments.docker.loopback import SHARED_HOST, choose_hosts, reserve_port
+from splitbrain.harness.environments.docker.loopback import choose_hosts, reserve_port
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node_image import CHAIN, HEARD_FOLDER, PROBE_PORT
 from splitbrain.harness.environments.docker.remotes import ThreadedRemote, run_with_exec, run_with_nsenter
@@ -39,6 +39,7 @@ from splitbrain.harness.history.servers import KILLED, Limit, Overrun, ServerExi
 from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.harness.interfaces.protocols import Cluster, Cut, LinkShape, Net, Processes, ProcessState
+from splitbrain.harness.interfaces.system import System
 
 HELPER_SCRIPT: Final = (Path(__file__).parent / "helper.sh").read_text(encoding="utf-8")
 WAIT_UNTIL_READY: Final = f"until [ -e {HEARD_FOLDER}/../listening ]; do sleep 0.05; done"
@@ -376,7 +377,7 @@ class ComposeCluster(Cluster):
         self._client = client
         self._containers = containers
 
-    async def make_reachable(self, reservations: contextlib.ExitStack) -> None:
+    async def make_reachable(self, reservations: contextlib.ExitStack, system: System) -> None:
         """Open tunnels if there is no route. The servers keep their own addresses, and know nothing of ours."""
         containers = self._containers
         if await self.threads.run(containers[self.nodes[0]].has_route):
@@ -384,10 +385,12 @@ class ComposeCluster(Cluster):
         for node, host in choose_hosts(self.nodes).items():
             member = self.members[node]
             numbers = {port: reserve_port(reservations, host, port) for port in set(member.ports.values()) if port}
+            needed = system.list_needed_ports(is_called=node in self.called)
+            forwarded = {port: numbers[port] for name, port in member.ports.items() if port and name in needed}
             member.host = host
             member.ports = {name: numbers.get(port, 0) for name, port in member.ports.items()}
             self.aliases = {**self.aliases, node: [*self.aliases[node], containers[node].address]}
-            containers[node].forwarding = Forwarding(host=host, ports=numbers, has_others=host != SHARED_HOST)
+            containers[node].forwarding = Forwarding(host=host, ports=forwarded)
         await asyncio.gather(*(self.threads.run(container.open_tunnel) for container in containers.values()))
 
     def address(self, node: str) -> tuple[str, int]:

@@ -150,7 +150,7 @@ class ComposeEnvironment(Environment):
             try:
                 await cluster.helpers.refresh()
                 lock.close()
-                await cluster.make_reachable(reservations)
+                await cluster.make_reachable(reservations, system)
                 yield cluster
             finally:
                 await cluster.stop_watching()

@@ -10,7 +10,7 @@ import asyncio
 import secrets
 import socket
 import struct
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from contextlib import ExitStack
 from functools import partial
 from typing import Final
@@ -21,7 +21,7 @@ from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker import loopback
 from splitbrain.harness.environments.docker.containers import NodeContainer
 from splitbrain.harness.environments.docker.engine import TIMEOUT_S, format_error
-from splitbrain.harness.environments.docker.loopback import SHARED_HOST, Endpoint
+from splitbrain.harness.environments.docker.loopback import Endpoint
 from splitbrain.harness.environments.docker.node_image import PYTHON
 from splitbrain.harness.environments.docker.remotes import run_with_exec, start_exec
 from splitbrain.harness.environments.docker.threads import Threads
@@ -87,8 +87,15 @@ class NodeAccess:
         self._threads = threads
         self._opened = ExitStack()
 
-    async def open(self, containers: Sequence[NodeContainer], ports: Mapping[str, int]) -> dict[str, Endpoint]:
-        """Make the nodes reachable, and return where each one is. `ports` are the product's usual ports."""
+    async def open(
+        self, containers: Sequence[NodeContainer], ports: Mapping[str, int], needed: Set[str]
+    ) -> dict[str, Endpoint]:
+        """Make the nodes reachable, and return where each one is.
+
+        Args:
+            ports: The product's usual port numbers by name.
+            needed: The names of those that a tunnel forwards, besides SSH.
+        """
         first = containers[0]
         addresses = {container.node: container.address for container in containers}
         if await self._threads.run(has_route, self._client, first.container, first.address):
@@ -102,7 +109,7 @@ class NodeAccess:
                 ports={name: numbers[port] for name, port in ports.items()},
                 ssh_port=loopback.reserve_port(self._opened, host),
             )
-        open_one = partial(self._open_tunnel_to, endpoints=endpoints, addresses=addresses)
+        open_one = partial(self._open_tunnel_to, endpoints=endpoints, addresses=addresses, needed=needed)
         await asyncio.gather(*(self._threads.run(open_one, container) for container in containers))
         return endpoints
 
@@ -118,7 +125,11 @@ class NodeAccess:
         self._opened.close()
 
     def _open_tunnel_to(
-        self, container: NodeContainer, endpoints: Mapping[str, Endpoint], addresses: Mapping[str, str]
+        self,
+        container: NodeContainer,
+        endpoints: Mapping[str, Endpoint],
+        addresses: Mapping[str, str],
+        needed: Set[str],
     ) -> None:
         node = container.node
         command = loopback.format_set_up(node, endpoints, addresses)
@@ -126,10 +137,7 @@ class NodeAccess:
         if result.status != 0:
             raise InfrastructureError(f"{node}: its address cannot be translated: {' '.join(result.errors.split())}")
         endpoint = endpoints[node]
-        forwarding = Forwarding(
-            host=endpoint.host,
-            ports={SSH_PORT: endpoint.ssh_port} | {port: port for port in endpoint.ports.values()},
-            has_others=endpoint.host != SHARED_HOST,
-        )
+        ports = {port: port for name, port in endpoint.ports.items() if name in needed}
+        forwarding = Forwarding(host=endpoint.host, ports={SSH_PORT: endpoint.ssh_port} | ports)
         tunnel = open_tunnel(self._client, node, container.container, endpoint.host, forwarding)
         self.tunnels[node] = self._opened.enter_context(tunnel)

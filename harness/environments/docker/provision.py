@@ -100,7 +100,9 @@ class Provision:
         if own_options.get("disk") == "loop":
             disks = await self._make_disks(nodes)
         containers = await self._create_nodes(nodes, node_image, disks)
-        self._endpoints = await self._node_access.open(containers, product.ports)
+        self._endpoints = await self._node_access.open(
+            containers, product.ports, product.list_needed_ports(is_called=True)
+        )
         control = self._connect(containers, str(own_options.get("control", "ssh")))
         self._control = control
 
@@ -144,7 +146,7 @@ class Provision:
     async def try_node(self, node_image: str) -> bool:
         """Make one node without a product, and log in to it as a run does. Returns whether that took a tunnel."""
         containers = await self._create_nodes(["n1"], node_image, {})
-        self._endpoints = await self._node_access.open(containers, {})
+        self._endpoints = await self._node_access.open(containers, {}, set())
         self._control = self._connect(containers, "ssh")
         await self._control.check("n1", ["true"], repeatable=True)
         return bool(self._node_access.tunnels)

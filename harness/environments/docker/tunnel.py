@@ -17,7 +17,6 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
-import logging
 import socket
 import struct
 import threading
@@ -41,7 +40,6 @@ ENGINE_HEADER: Final = struct.Struct("!BxxxI")
 STDOUT: Final = 1
 CHUNK_BYTES: Final = 1 << 18
 ERROR_BYTES_MAX: Final = 1000
-LOG: Final = logging.getLogger("servers")
 
 
 @dataclass(frozen=True)
@@ -50,13 +48,11 @@ class Forwarding:
 
     Attributes:
         host: A loopback address.
-        ports: For ports of the container, their numbers here. A tunnel that cannot open one of them fails.
-        has_others: Whether the container's other ports are forwarded too, under their own numbers.
+        ports: The only container ports that are forwarded, with their numbers here. The tunnel fails if one is taken.
     """
 
     host: str
     ports: Mapping[int, int]
-    has_others: bool = False
 
 
 @contextmanager
@@ -99,7 +95,6 @@ class Tunnel:
         self._relay = Relay(self._write)
         self._connection_numbers = itertools.count(1)
         self._listeners: dict[int, socket.socket] = {}
-        self._unavailable_ports: set[int] = set()
         self._received = bytearray()
         self._errors = b""
         self._has_answered = threading.Event()
@@ -190,15 +185,9 @@ class Tunnel:
             listener = self._listeners.pop(port)
             self._loop.remove_reader(listener)
             listener.close()
-        for port in open_ports - self._listeners.keys() - self._unavailable_ports:
+        for port in open_ports - self._listeners.keys():
             if port in self._forwarding.ports:
                 self._listen(port, self._forwarding.ports[port])
-            elif self._forwarding.has_others:
-                try:
-                    self._listen(port, port)
-                except OSError as error:
-                    self._unavailable_ports.add(port)
-                    LOG.warning("%s: this machine does not reach its port %d: %s", self._node, port, error.strerror)
 
     def _listen(self, port: int, port_here: int) -> None:
         listener = socket.create_server((self._forwarding.host, port_here), backlog=socket.SOMAXCONN)

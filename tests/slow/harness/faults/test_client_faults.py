@@ -162,6 +162,23 @@ def test_the_proxy_refuses_connections_while_its_server_is_down():
     asyncio.run(main())
 
 
+def test_the_proxy_listens_only_for_needed_ports_of_called_nodes_and_only_while_it_is_open(monkeypatch):
+    start_server = MagicMock(wraps=asyncio.start_server)
+    monkeypatch.setattr(asyncio, "start_server", start_server)
+    cluster = RunningCluster({"n1": ("app", 1), "n2": ("db", 1)}, {"client": 1, "peer": 2}, key_prefix="")
+    cluster.uncalled = {"n2"}
+
+    async def main():
+        async with ClientProxy.open(cluster, cluster.members, {"client"}) as proxy:
+            address = proxy.cluster.address("n1")
+            assert [call.args[1:] for call in start_server.call_args_list] == [(LOOPBACK, address[1])]
+            assert proxy.cluster.address("n2") == ("db", 1)
+        with pytest.raises(ConnectionRefusedError):
+            await asyncio.open_connection(*address)
+
+    asyncio.run(main())
+
+
 def test_a_random_target_is_not_a_node_that_clients_have_left():
     async def main():
         async with proxied_server() as (echo, _):

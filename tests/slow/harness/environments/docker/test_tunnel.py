@@ -104,6 +104,13 @@ def test_a_port_refuses_connections_unless_the_server_listens(tunnelled: Tunnell
     assert tunnelled.tunnel.failure == ""
 
 
+def test_a_port_that_is_not_named_is_not_forwarded(tunnelled: Tunnelled) -> None:
+    with socket.create_server((tunnelled.there[0], 0)) as other:
+        tunnelled.connect(tunnelled.listen())  # the relay has now reported both ports
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((tunnelled.here[0], other.getsockname()[1]))
+
+
 def test_each_direction_ends_by_itself(tunnelled: Tunnelled) -> None:
     client, accepted = tunnelled.connect(tunnelled.listen())
     client.sendall(b"question")

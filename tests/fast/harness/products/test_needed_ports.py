@@ -1,0 +1,27 @@
+"""Which ports of a node tunnels and proxies forward."""
+
+import pytest
+
+from splitbrain.harness.base import registry
+from splitbrain.harness.runs.resolve import resolve
+
+
+@pytest.mark.parametrize(("system", "needed"), [("etcd", {"client"}), ("nats", {"client", "monitor"})])
+def test_a_product_does_not_need_its_internal_ports(system, needed):
+    assert registry.load("systems", system).list_needed_ports(is_called=True) == needed
+
+
+@pytest.mark.parametrize(
+    ("commands", "called", "uncalled"),
+    [
+        ({}, {"client"}, set()),
+        ({"ready_command": "curl {host}:{port:admin}"}, {"client", "admin"}, set()),
+        ({"leader_command": "docker exec {node} role"}, {"client"}, set()),
+        ({"leader_command": "role {host}"}, {"client"}, {"client"}),
+    ],
+)
+def test_a_custom_system_needs_the_ports_that_commands_on_this_machine_name(commands, called, uncalled):
+    options = {"server": "db {port} {port:raft} {port:admin}", "client": "redis://{host}", **commands}
+    system = resolve({"options": options, "nemesis": []}).system
+    assert system.list_needed_ports(is_called=True) == called
+    assert system.list_needed_ports(is_called=False) == uncalled
