@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
+from ssl import SSLContext
 from typing import Any
 
 import pymysql
@@ -13,6 +14,7 @@ from pymysql.cursors import DictCursor
 from splitbrain.harness import products as sb
 from splitbrain.harness.interfaces.conditions import TRANSACTIONS
 from splitbrain.harness.products.sql import INSERT, LEVELS
+from splitbrain.harness.products.url_tls import TlsMode, make_client_context
 
 OPERATOR_S = 30
 """How long an operator waits for one step, as in a fail-over."""
@@ -113,6 +115,13 @@ def create_accounts(password: str) -> list[str]:
     ]
 
 
+class _OptionalTlsConnection(pymysql.Connection):
+    """Uses unverified TLS if the server offers it. PyMySQL would spend 30 ms per connection on loading unused CAs."""
+
+    def _create_ssl_ctx(self, _settings: object) -> SSLContext:
+        return make_client_context(TlsMode.UNVERIFIED, None, None, None)
+
+
 def log_in(node: sb.Node, user: str, timeout_s: float) -> Any:
     """Connect to a `node` as `user`. No call waits longer than `timeout_s`, and none is retried."""
     login: dict[str, Any] = {
@@ -122,7 +131,8 @@ def log_in(node: sb.Node, user: str, timeout_s: float) -> Any:
         "ssl_disabled": True,  # a handshake would slow down every request for a status
         **node.members.login,
     }
-    return pymysql.connect(
+    connect = pymysql.connect if login["ssl_disabled"] or "ssl" in login else _OptionalTlsConnection
+    return connect(
         host=node.host,
         port=node.ports["client"],
         **login,

@@ -95,7 +95,7 @@ def make_client_context(mode: TlsMode, ca: str | None, certificate: str | None, 
     Raises:
         OSError: A file cannot be loaded.
     """
-    context = ssl.create_default_context(cafile=ca)
+    context = ssl.create_default_context(cafile=ca) if mode in VERIFIED else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 sets it, and MySQL's generated certificates fail it
     context.check_hostname = mode is TlsMode.VERIFY_NAME
     context.verify_mode = ssl.CERT_REQUIRED if mode in VERIFIED else ssl.CERT_NONE
