@@ -10,8 +10,7 @@ plug-ins need most can be imported from here:
         judged.assert_valid()
 """
 
-from __future__ import annotations
-
+# Import nothing here, not even `__future__`: under `python -m`, the working directory is still on the import path.
 TYPE_CHECKING = False  # importing `typing` would cost every command several milliseconds
 
 if TYPE_CHECKING:

@@ -54,7 +54,7 @@ class ChildProcess:
         with other_end:
             try:
                 self.process = subprocess.Popen(  # noqa: S603 - this interpreter, and a constant program
-                    [sys.executable, "-u", "-c", PROGRAM, *arguments],
+                    [sys.executable, "-P", "-u", "-c", PROGRAM, *arguments],
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,

@@ -23,13 +23,14 @@ import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
 from contextlib import contextmanager
-from multiprocessing import active_children, get_context
+from multiprocessing import active_children, get_context, util
 from typing import Any, Final, ParamSpec, TypeVar
 
 from splitbrain.harness.base import output, shutdown
 
 _PR_SET_PDEATHSIG: Final = 1
 _LIBC: Final = ctypes.CDLL(None)
+_PYTHON_FLAGS: Final = (*util._args_from_interpreter_flags(), "-P")  # type: ignore[attr-defined]  # it has no stub
 
 
 P = ParamSpec("P")
@@ -55,6 +56,9 @@ def open_pool(count: int) -> Iterator[ProcessPoolExecutor]:
     Submit tasks from the thread that entered the block, because a worker dies with the thread that started it.
     """
     earlier_children = set(active_children())
+    # Workers and the resource tracker start with `python -c`, which imports from the working directory without -P.
+    # There is no public way to add a flag. PYTHONSAFEPATH is ignored under -E, and users' programs would inherit it.
+    util._args_from_interpreter_flags = lambda: list(_PYTHON_FLAGS)  # type: ignore[attr-defined]  # as above
     context = get_context("spawn")
     with _InterruptiblePool(count, mp_context=context, initializer=_initialize, initargs=(os.getpid(),)) as pool:
         try:

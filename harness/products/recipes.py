@@ -281,7 +281,7 @@ def _wheel_platforms(architecture: str) -> list[str]:
 
 def _download(requirement: str, folder: Path, platforms: Sequence[str] = ()) -> Path:
     """Fetch one wheel with pip, for one of the platforms, or else for this machine."""
-    pip = [sys.executable, "-m", "pip", "download", "--quiet", "--no-deps"]
+    pip = [sys.executable, "-P", "-m", "pip", "download", "--quiet", "--no-deps"]
     pip += [f"--platform={platform}" for platform in platforms]
     with tempfile.TemporaryDirectory(dir=folder.parent) as target:
         _run([*pip, "--dest", target, requirement], folder)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import platform
+import re
 import shlex
 import sys
 from collections.abc import Iterator, Sequence
@@ -37,6 +38,8 @@ if TYPE_CHECKING:
     from splitbrain.reports.story import Story
     from splitbrain.reports.story.stored import RunContents
 
+GIT: Final = ("git", "-c", "core.fsmonitor=", "-c", "core.hooksPath=/dev/null")
+"""Git without the hooks that a repository configures."""
 LEVELS_ROWS_MAX: Final = 20_000
 LEVELS_BUDGET_S: Final = 5.0
 """The time for judging all weaker levels together."""
@@ -192,9 +195,12 @@ def _describe_commit(file: Path) -> str:
     """Return "commit abc123" for a file that git tracks, else ""."""
     folder = file.parent
     try:
-        commands.check(["git", "ls-files", "--error-unmatch", file.name], folder=folder)
+        commands.check([*GIT, "ls-files", "--error-unmatch", file.name], folder=folder)
+        settings = commands.check([*GIT, "config", "--list", "--name-only", "--show-scope"], folder=folder)
+        if re.search(r"^(local|worktree)\s+filter\.", settings, re.MULTILINE):  # --dirty would run these commands
+            return ""
         description = commands.check(
-            ["git", "describe", "--always", "--dirty", "--exclude=*", "--abbrev=12"], folder=folder
+            [*GIT, "describe", "--always", "--dirty", "--exclude=*", "--abbrev=12"], folder=folder
         )
     except InfrastructureError:
         return ""
