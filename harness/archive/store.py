@@ -148,6 +148,12 @@ class Run:
         errors = re.findall(r" ERROR (?:client program|system file): (.*)", text)
         return errors[-1] if errors else ""
 
+    def write_plan(self, plan: Plan) -> None:
+        """Write plan.json, and remember that the user runs this plan. Raises `StoreError`, as `write` does."""
+        self.write("plan.json", plan.to_json())
+        with contextlib.suppress(UsageError):  # a plan that cannot be read back cannot be shrunk either
+            trust.remember(self.plan())
+
     def write(self, name: str, content: bytes) -> Path:
         """Write a file atomically; `name` may include folders. A link of that name is replaced, not followed.
 
@@ -241,8 +247,7 @@ def create_run(store: Path, plan: Plan, run_id: str = "") -> Run:
         StoreError: It names the directory and the reason.
     """
     run = create_folder(store, f"{short_name(plan.system)}-{plan.workload}", run_id)
-    run.write("plan.json", plan.to_json())
-    trust.remember(plan)
+    run.write_plan(plan)
     _update_link(run, store / "latest", Path(run.path.parent.name) / run.run_id)
     return run
 

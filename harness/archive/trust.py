@@ -1,7 +1,8 @@
-"""Remembers which commands, images and machines the user has run, so that a stranger's run starts none of its own.
+"""Remembers which plans the user has run, and where, so that a stranger's run starts nothing else.
 
-`$XDG_STATE_HOME/splitbrain.trusted/` has an empty file for each, named by a digest of the stored plan's system,
-environment, text options and own faults. `base/system_files.py` does the same for Python files.
+`$XDG_STATE_HOME/splitbrain.trusted/` has an empty file for each, named by a digest of the working directory and of the
+stored plan without its seed. The directory decides what `./server` or `compose.yaml` means, and the whole plan decides
+what is done to the target. `base/system_files.py` does the same for Python files.
 """
 
 from __future__ import annotations
@@ -16,18 +17,18 @@ from splitbrain.harness.base.system_files import find_state_folder
 from splitbrain.harness.plan import Plan
 
 
-def remember(plan: Plan) -> None:
-    """Record that the user runs this plan."""
-    if _is_harmless(plan):
+def remember(stored: Plan) -> None:
+    """Record that the user runs this plan, as read from its run directory, in the working directory."""
+    if _is_harmless(stored):
         return
     with suppress(OSError):  # the run works without it; `shrink` says what to do
-        path = _find_path(plan.masked())
+        path = _find_path(stored)
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         path.touch()
 
 
 def is_trusted(stored: Plan) -> bool:
-    """Whether the plan of a run directory starts only what this user has run on this machine."""
+    """Whether the plan of a run directory is simulated, or this user has run it in the working directory."""
     with suppress(OSError):
         return _is_harmless(stored) or _find_path(stored).exists()
     return False
@@ -39,9 +40,6 @@ def _is_harmless(plan: Plan) -> bool:
 
 
 def _find_path(stored: Plan) -> Path:
-    texts = {name: value for name, value in stored.options.items() if isinstance(value, str)}
-    parts: list[object] = [stored.system, stored.on, texts]
-    if own_faults := stored.list_own_faults():
-        parts.append(own_faults)
+    parts = [bytes(Path.cwd()), msgspec.structs.replace(stored, seed=0)]
     content = msgspec.json.encode(parts, order="deterministic")
     return find_state_folder() / "splitbrain.trusted" / hashlib.sha256(content).hexdigest()

@@ -21,7 +21,7 @@ import msgspec
 
 from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import SplitbrainError, StoreError
+from splitbrain.harness.base.errors import SplitbrainError, StoreError, UsageError
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.executors import open_workers
@@ -142,7 +142,11 @@ def _read_exact_plan(run: Run, plan: Plan) -> Plan:
         return plan
     exact = read_plan(run.file("exact.json"))
     # The run may be a stranger's, and only `plan` has been checked.
-    return msgspec.structs.replace(exact, system=plan.system, on=plan.on, options=plan.options)
+    if environment_traits(plan.on).attaches and not set(exact.nemesis) <= set(plan.nemesis):
+        raise UsageError(f"{run.path}: exact.json has fault types that plan.json does not have.")
+    return msgspec.structs.replace(
+        exact, system=plan.system, on=plan.on, options=plan.options, own_faults=plan.own_faults
+    )
 
 
 def _build_tried(sentences: tuple[str, ...], faults: Sequence[str]) -> ExperimentResults:

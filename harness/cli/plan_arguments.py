@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.base import system_files
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.base.output import warn
 from splitbrain.harness.cli import run_options
 from splitbrain.harness.cli.subject import Subject, allow_system_file, find_subject
@@ -85,8 +85,15 @@ def parse_fields(
 
 
 def read_plan_file(path: Path) -> dict[str, Any]:
-    """Return the fields that a plan file sets, as `splitbrain run FILE` reads them."""
-    return _read_subject(Subject(plan=path), {})
+    """Return the fields that a plan file sets, as `splitbrain run FILE` reads them.
+
+    Raises:
+        PlanError: The file is invalid, or is a stored plan that names a Python file which the user has never run.
+    """
+    fields = _read_subject(Subject(plan=path), {})
+    if refusal := system_files.find_refusal(fields.get("system", "")):
+        raise PlanError(refusal)
+    return fields
 
 
 def warn_of_ignored(*configurations: GivenSettings) -> None:

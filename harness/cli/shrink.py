@@ -107,7 +107,7 @@ def _open_trusted(folder: Path) -> Run:
     if not trust.is_trusted(run.plan()):
         plan_file = shlex.quote(str(folder / "plan.json"))
         raise UsageError(
-            f"Shrinking {folder} would start commands or servers that you have never run here."
+            f"Shrinking {folder} would start commands, servers or faults that you have never run in this directory."
             f" Read its plan. If you trust it, name the file: `splitbrain shrink {plan_file}`."
         )
     return run

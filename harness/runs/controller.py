@@ -324,7 +324,7 @@ class Controller:
         """The run is judged by the faults that happened, not by those that the driver might have asked for."""
         if self.driver is not None:
             self.plan = self.exact = self.driver.describe(self.plan)
-            self.run.write("plan.json", self.plan.to_json())
+            self.run.write_plan(self.plan)
 
     def _enter_phase(self, phase: str) -> None:
         if self._is_cancelled and phase not in LAST_PHASES:
@@ -378,7 +378,7 @@ class Controller:
             raise UnreachableClockError(f"The {self.plan.on} environment cannot inject clock faults: {reason}.")
         logging.getLogger("faults").warning("This run leaves out clock faults: %s.", reason)
         self.plan = plan
-        self.run.write("plan.json", plan.to_json())
+        self.run.write_plan(plan)
         return reason
 
     def _write_blind_spots(self, why_no_clocks: str) -> None:

@@ -60,3 +60,18 @@ def test_a_masked_command_is_given_again_and_keeps_its_choice(started, tmp_path,
 def test_a_simulation_takes_no_commands(system, options) -> None:
     with pytest.raises(PlanError):
         resolve({"system": system, "on": "sim", "options": options})
+
+
+def test_commands_are_trusted_only_in_the_directory_where_they_ran(started, tmp_path, monkeypatch, capsys) -> None:
+    monkeypatch.chdir(store_run(tmp_path, "mine").path)
+    main(["shrink", "."])
+    assert started == []
+    assert "never run in this directory" in capsys.readouterr().err
+
+
+def test_known_commands_with_other_faults_are_not_trusted(started, tmp_path, capsys) -> None:
+    run = store_run(tmp_path, "mine")
+    run.write("plan.json", run.read_optional("plan.json").replace(b'"nemesis": []', b'"nemesis": ["kill"]'))
+    main(["shrink", str(run.path)])
+    assert started == []
+    assert "never run in this directory" in capsys.readouterr().err
