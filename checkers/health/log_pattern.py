@@ -21,6 +21,7 @@ unpacked. The certificate names a file and a line, and the verifier only checks 
 
 from __future__ import annotations
 
+import errno
 import re
 from collections import deque
 from collections.abc import Collection, Iterator, Mapping
@@ -31,6 +32,7 @@ from typing import Final
 
 from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
+from splitbrain.harness.base.memory import FILE_BYTES_MAX
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History
 from splitbrain.harness.history.exit_reasons import FATAL_LINES, SEARCHED_LINES, is_stack_frame, make_signature
@@ -304,9 +306,13 @@ class _CrashMatcher:
 
 
 def _read_lines(path: Path) -> Iterator[bytes]:
-    """Yield the lines of a file, each truncated to LINE_BYTES_MAX."""
+    """Yield the lines of a file, each truncated to LINE_BYTES_MAX. Raises OSError for a line without an end."""
     with path.open("rb") as file:
         while line := file.readline(LINE_BYTES_MAX):
             yield line
+            skipped = 0
             while line and not line.endswith(b"\n"):  # skip the rest of a long line
                 line = file.readline(LINE_BYTES_MAX)
+                skipped += len(line)
+                if skipped > FILE_BYTES_MAX:
+                    raise OSError(errno.EFBIG, f"a line is longer than the limit of {FILE_BYTES_MAX >> 20} MiB")

@@ -8,13 +8,11 @@ What the runs found, and whether they prove anything, is for `triage.py`.
 
 from __future__ import annotations
 
-import gzip
-import zlib
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Any, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from splitbrain.harness.archive.index import RECORD
 from splitbrain.harness.archive.jobs import CountedJob, Job
@@ -23,6 +21,7 @@ from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.words import name_some
+from splitbrain.harness.history.files import is_packed, open_history
 from splitbrain.harness.verdicts.verdict import FAILED
 
 NAMED_MAX: Final = 10
@@ -299,15 +298,14 @@ def _explain_unfinished(run: Run, records: Sequence[Record]) -> str:
 def _read_history(run: Run) -> None:
     """Read a history to its end, where gzip compares its checksum."""
     path = run.history_path
-    open_file: Callable[..., Any] = gzip.open if path.suffix == ".gz" else open
     size = 0
     try:
-        with open_file(path, "rb") as file:
+        with open_history(path) as file:
             while chunk := file.read(_CHUNK):
                 size += len(chunk)
-    except (OSError, EOFError, zlib.error):
+    except OSError:
         size = 0
-    if not size:
+    if not size or (path.suffix == ".gz" and not is_packed(path)):
         raise UsageError("Its history is missing or cannot be read.")
 
 

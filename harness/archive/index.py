@@ -29,10 +29,12 @@ import msgspec
 from splitbrain.harness.archive.record import Record, day_of
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import StoreError
+from splitbrain.harness.base.memory import check_size
 
 INDEX: Final = "index.jsonl"
 RECORD: Final = "record.jsonl"
 _NIGHT: Final = re.compile(r"\d{4}-\d\d-\d\d(T\d{6})?", re.ASCII)
+_INDEX_BYTES_MAX: Final = 512 << 20
 _DECODER: Final = msgspec.json.Decoder(Record)
 
 
@@ -72,7 +74,7 @@ def read(store: Path, *, verify: bool = False) -> list[Record]:
     try:
         with open(store / INDEX, "rb", opener=_open_regular) as index:
             fcntl.flock(index, fcntl.LOCK_SH)  # a writer may have emptied it for a moment
-            content = index.read()
+            content = _read_index(index)
             in_folders = _read_folders(store) if verify else []
     except FileNotFoundError:
         return []
@@ -93,8 +95,8 @@ def _repair(store: Path, readable: Sequence[Record]) -> list[Record]:
     """Rebuild a damaged index. Its readable lines stay, since their run directories may be gone."""
     try:
         with _locked(store) as index:
-            index.seek(0)  # read it again: another process may have added to it
-            records = _keep_latest([*_decode(index.read()), *_read_folders(store)])
+            # Read it again: another process may have added to it.
+            records = _keep_latest([*_decode(_read_index(index)), *_read_folders(store)])
             index.truncate(0)
             index.write(_encode(records))
     except StoreError as error:
@@ -142,7 +144,7 @@ def forget_pages(store: Path, runs: Collection[str]) -> None:
         run_records = _decode(_read(store / run / RECORD))
         Run(store / run).write(RECORD, _encode(map(_without_page, run_records)))
     with _locked(store) as index:
-        records = list(_decode((store / INDEX).read_bytes()))
+        records = list(_decode(_read_index(index)))
         records = [_without_page(record) if record.run in runs else record for record in records]
         index.truncate(0)
         index.write(_encode(records))
@@ -164,11 +166,16 @@ def _list_subfolders(folder: str | Path) -> list[os.DirEntry[str]]:
     return sorted(folders, key=lambda entry: entry.name)
 
 
+def _read_index(index: IO[bytes]) -> bytes:
+    index.seek(0)
+    return index.read(check_size(index, _INDEX_BYTES_MAX))
+
+
 def _read(path: Path) -> bytes:
     """Read a regular file; b"" if there is none. Links are not followed."""
     try:
         with open(path, "rb", opener=_open_regular) as file:
-            return file.read()
+            return file.read(check_size(file))
     except OSError:
         return b""
 

@@ -17,6 +17,7 @@ from typing import Final
 import msgspec
 
 from splitbrain.harness.base.errors import StoreError, UsageError
+from splitbrain.harness.base.memory import read_bounded
 
 KNOWN: Final = "known.toml"
 EMPTY_LIST: Final = re.compile(r"^[ \t]*known *= *\[\s*\]", re.MULTILINE)
@@ -55,7 +56,7 @@ def read_marks(path: Path) -> tuple[KnownFinding, ...]:
         UsageError: It is broken.
     """
     try:
-        return msgspec.toml.decode(path.read_bytes(), type=_MarksFile).known
+        return msgspec.toml.decode(read_bounded(path), type=_MarksFile).known
     except FileNotFoundError:
         return ()
     except OSError as error:

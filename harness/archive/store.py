@@ -18,6 +18,7 @@ link, as `store/latest` is.
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import re
 import secrets
@@ -34,7 +35,8 @@ import msgspec
 from splitbrain.harness.archive import trust
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import StoreError, UsageError
-from splitbrain.harness.base.output import escape_unencodable
+from splitbrain.harness.base.memory import read_bounded
+from splitbrain.harness.base.output import escape_unencodable, warn
 from splitbrain.harness.base.passwords import hide
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.files import HISTORY, PACKED, pack
@@ -42,6 +44,8 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.verdicts.result import Result
 
 T = TypeVar("T")
+_MEMBERS_MAX: Final = 10_000
+"""Readers of a plan make lists of its nodes and clients. No run has this many."""
 NO_ACCESS_TO_LOGS: Final = "no-access-to-logs"
 """An empty file in the folder of a node whose environment never has logs."""
 MISSING_LOG: Final = "missing.txt"
@@ -105,10 +109,12 @@ class Run:
         return path
 
     def read_optional(self, name: str) -> bytes:
-        """Return a file's content; b"" if it is missing, unreadable or behind a link."""
+        """Return a file's content; b"" if it is missing, unreadable, behind a link, or too large (with a warning)."""
         try:
-            return self.file(name).read_bytes()
-        except (OSError, UsageError):
+            return read_bounded(self.file(name))
+        except (OSError, UsageError) as error:
+            if isinstance(error, OSError) and error.errno == errno.EFBIG:
+                warn(f"{self.path / name} is ignored: {error.strerror}.")
             return b""
 
     def first_log_entry(self) -> dict[str, Any]:
@@ -125,7 +131,10 @@ class Run:
         Raises:
             UsageError: There is none, or it is broken.
         """
-        return self._decode("plan.json", Plan)
+        plan = self.decode("plan.json", Plan)
+        if max(plan.nodes, plan.concurrency) > _MEMBERS_MAX:
+            raise UsageError(f"{self.path / 'plan.json'}: is broken: it has over {_MEMBERS_MAX:,} nodes or clients.")
+        return plan
 
     def result(self) -> Result:
         """Read the stored verdict.
@@ -133,12 +142,12 @@ class Run:
         Raises:
             UsageError: There is none, or it is broken.
         """
-        return self._decode("verdict.json", Result)
+        return self.decode("verdict.json", Result)
 
     def product(self) -> dict[str, str]:
         """Read what exactly was tested: product, version, image and digest; {} where that was not recorded."""
         try:
-            return self._decode("product.json", dict[str, str])
+            return self.decode("product.json", dict[str, str])
         except UsageError:
             return {}
 
@@ -217,8 +226,8 @@ class Run:
     def durations(self) -> list[tuple[str, float]]:
         """List every phase and every checker with the seconds that it took, the longest first."""
         starts: list[tuple[str, datetime]] = []
-        with contextlib.suppress(OSError, UsageError, msgspec.MsgspecError, KeyError, ValueError):
-            for line in self.file("log.jsonl").read_bytes().splitlines():
+        with contextlib.suppress(msgspec.MsgspecError, KeyError, ValueError):
+            for line in self.read_optional("log.jsonl").splitlines():
                 entry = msgspec.json.decode(line)
                 if entry["event"] in ("phase", "checker", "end"):
                     starts.append((str(entry.get("name", "")), datetime.fromisoformat(entry["at"])))
@@ -227,14 +236,35 @@ class Run:
             durations.append((name, (next_began - began).total_seconds()))
         return sorted(durations, key=lambda duration: duration[1], reverse=True)
 
-    def _decode(self, name: str, kind: type[T]) -> T:
+    def decode(self, name: str, kind: type[T]) -> T:
+        """Read a JSON file of the run as a value of type `kind`.
+
+        Raises:
+            UsageError: It is missing, a link, too large or malformed.
+        """
         file = self.file(name)
         try:
-            return msgspec.json.decode(file.read_bytes(), type=kind)
+            content = read_bounded(file)
+            value = msgspec.json.decode(content, type=kind)
         except OSError as error:
             raise UsageError(f"{file}: cannot be read: {error.strerror}.") from error
-        except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
             raise UsageError(f"{file}: is broken: {error}.") from error
+        if re.search(rb"\d{19}", content) and _has_huge_integer(value):  # the search only saves time
+            raise UsageError(f"{file}: is broken: a time or a count does not fit into 64 bits.")
+        return value
+
+
+def _has_huge_integer(value: object) -> bool:
+    """Whether a time or a count would overflow. Seeds and untyped fields, such as a client's values, are exempt."""
+    if isinstance(value, msgspec.Struct):
+        types = type(value).__annotations__
+        value = [getattr(value, name) for name in types if "Any" not in str(types[name]) and name != "seed"]
+    elif isinstance(value, dict):
+        value = list(value.values())
+    if isinstance(value, list | tuple):
+        return any(map(_has_huge_integer, value))
+    return isinstance(value, int) and value.bit_length() > 63
 
 
 def create_run(store: Path, plan: Plan, run_id: str = "") -> Run:

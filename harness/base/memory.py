@@ -1,16 +1,42 @@
-"""Tunes Python's garbage collector and glibc's allocator for long histories."""
+"""Bounds what is read into memory, and tunes the garbage collector and glibc's allocator for long histories."""
 
 from __future__ import annotations
 
+import errno
 import gc
+import os
+import stat
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final
+from pathlib import Path
+from typing import IO, Final
 
+FILE_BYTES_MAX: Final = 128 << 20
+"""The size limit of a file that is read as a whole. Histories have their own limits, in `history/files.py`."""
 _BLOCK_BYTES: Final = 16 << 20
 _FROZEN_BY_PYTHON_MAX = 1_000
 """Python 3.12 counts a few hundred immortal objects as frozen. A call of `gc.freeze` freezes several thousand."""
 _MANY_OBJECTS: Final = 100_000
+
+
+def read_bounded(path: Path) -> bytes:
+    """Read an untrusted file as a whole.
+
+    Raises:
+        OSError: It is unreadable, is not a regular file, or is larger than FILE_BYTES_MAX (EFBIG).
+    """
+    with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
+        return file.read(check_size(file))
+
+
+def check_size(file: IO[bytes], bytes_max: int = FILE_BYTES_MAX) -> int:
+    """Return the size of an open file in bytes. Raises OSError unless it is a regular file of at most `bytes_max`."""
+    status = os.fstat(file.fileno())
+    if not stat.S_ISREG(status.st_mode):
+        raise OSError(errno.EINVAL, "it is not a regular file")
+    if status.st_size > bytes_max:
+        raise OSError(errno.EFBIG, f"it is larger than the limit of {bytes_max >> 20:,} MiB")
+    return status.st_size
 
 
 @contextmanager

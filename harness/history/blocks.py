@@ -25,7 +25,7 @@ import numpy as np
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history.fields import HarmlessFields
-from splitbrain.harness.history.files import open_history
+from splitbrain.harness.history.files import LINE_BYTES_MAX, open_history
 from splitbrain.harness.history.foreign.key_value import needs_translation
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.infer_model import guess_model
@@ -73,6 +73,7 @@ class BlockReader:
 
     Args:
         changes: Header fields to override.
+        bytes_max: How much of the file fits into memory at once. At least 1 MiB is assumed.
 
     Attributes:
         header: The file's header or the default one, with the changes and the model.
@@ -85,8 +86,9 @@ class BlockReader:
         NeedsWholeFileError: The history must be read as a whole.
     """
 
-    def __init__(self, path: Path, changes: Mapping[str, Any]) -> None:
+    def __init__(self, path: Path, changes: Mapping[str, Any], bytes_max: int = LINE_BYTES_MAX) -> None:
         self.path = path
+        self.bytes_max = max(bytes_max, 1 << 20)
         self.truncated = ""
         self.other_fields = HarmlessFields()
         try:
@@ -154,7 +156,9 @@ class BlockReader:
         event_count = 0
         with self._open() as file:
             file.seek(self._first_offset)
-            while text := file.read(BLOCK_BYTES) + file.readline():
+            while text := file.read(BLOCK_BYTES) + file.readline(self.bytes_max):
+                if len(text) == BLOCK_BYTES + self.bytes_max:
+                    raise NeedsWholeFileError("one of its lines alone does not fit into --memory")
                 checkpoint()
                 text, is_cut = drop_cut_line(text)
                 block = self._decode(text, line)

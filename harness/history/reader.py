@@ -117,7 +117,11 @@ class _LineError(Exception):
 
 @gc_paused()
 def read_history(
-    path: Path, changes: Mapping[str, Any] | None = None, preferred: Sequence[str] = (), names: Names = NO_NAMES
+    path: Path,
+    changes: Mapping[str, Any] | None = None,
+    preferred: Sequence[str] = (),
+    names: Names = NO_NAMES,
+    bytes_max: int = 0,
 ) -> History:
     """Read a history file or a run directory; see the module docstring for the formats.
 
@@ -126,6 +130,7 @@ def read_history(
         changes: Header fields to override.
         preferred: Models to choose from, if the operations leave the model open.
         names: What the file calls our fields and functions.
+        bytes_max: As for `read_content`.
 
     Raises:
         HistoryError: The file is unreadable or malformed. The message names the file and the line.
@@ -138,7 +143,7 @@ def read_history(
             history = _read_long(path, changes)
             if history is not None:
                 return history
-        raw = read_content(path)
+        raw = read_content(path, bytes_max)
     except FileNotFoundError as error:
         raise HistoryError(f"{path}: no such file.") from error
     except OSError as error:

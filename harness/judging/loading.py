@@ -50,7 +50,9 @@ def load_history(path: Path, options: CheckOptions, preferred: Sequence[str] = (
     """
     history = _load_long_transactions(path, options)
     if history is None:
-        history = read_history(path, options.header_fields(), preferred, parse_names(options.names))
+        history = read_history(
+            path, options.header_fields(), preferred, parse_names(options.names), options.history_bytes_max
+        )
     history = with_usual_level_name(history.with_relative_times())
     if DRAIN in history.operations.fs and _wants_dequeues(history.header, options):
         return History(history.header, expand_drains(history.events), history.truncated, notes=history.notes)
@@ -71,8 +73,11 @@ def _load_long_transactions(path: Path, options: CheckOptions) -> History | None
 
 def _begins_with_transactions(path: Path) -> bool:
     """Whether one of the first two lines of a file looks like a transaction."""
-    with open_history(path) as file:
-        lines = [file.readline(LINE_BYTES_MAX) for _ in range(2)]
+    try:
+        with open_history(path) as file:
+            lines = [file.readline(LINE_BYTES_MAX) for _ in range(2)]
+    except OSError:  # `read_history` reports it
+        return False
     return any(line.startswith(b"{") and b'"txn"' in line for line in lines)
 
 

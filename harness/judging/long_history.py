@@ -12,7 +12,6 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
@@ -28,7 +27,6 @@ from splitbrain.harness.history.blocks import BlockReader, NeedsWholeFileError
 from splitbrain.harness.history.events import EventSubset
 from splitbrain.harness.history.fault_effects import assess_faults
 from splitbrain.harness.history.faults import FaultWindow
-from splitbrain.harness.history.files import size_of
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.parts import PART_MEMORY_PER_BYTE, Parts, estimate_mebibytes
 from splitbrain.harness.history.reader import find_history_file, find_run_folder
@@ -94,21 +92,21 @@ def judge_long_file(
             raise NeedsWholeFileError("it lies in the run folder of another tool; --convert-to writes it to one file")
         if options.names:
             raise NeedsWholeFileError("its fields must be translated; --convert-to does that")
-        reader = read_within(budget, path, BlockReader, path, options.header_fields())
+        reader = read_within(budget, path, BlockReader, path, options.header_fields(), options.history_bytes_max)
         checkers = checkers or choose_unwrapped_checkers(_build_sample(reader), options)
         if not any(can_divide(checker, reader.header) for checker in checkers):
             names = ", ".join(checker.info.name for checker in checkers)
             raise NeedsWholeFileError(f"none of its checkers ({names}) judges each key by itself")
-        with Parts(reader.header, _count_parts(path, options.memory)) as parts:
+        with Parts(reader.header, _count_parts(options.history_bytes, options.memory)) as parts:
             tally = read_within(budget, path, _divide, reader, parts, budget)
             return _judge_parts(reader, parts, tally, checkers, options, budget, is_run=is_run)
     except NeedsWholeFileError as error:
-        reason = f"It {_describe_need(path)} It cannot be divided by key, because {error}."
+        reason = f"It {_describe_need(options)} It cannot be divided by key, because {error}."
         return None, outcome.build_unjudged_result(options.path.name, reason)
 
 
-def _describe_need(path: Path) -> str:
-    needed = estimate_mebibytes(size_of(path))
+def _describe_need(options: CheckOptions) -> str:
+    needed = estimate_mebibytes(options.history_bytes)
     return f"needs the whole history in memory, which takes about {needed:,} MiB: give --memory {needed}."
 
 
@@ -118,16 +116,21 @@ def _build_sample(reader: BlockReader) -> History:
     return History(reader.header, [Op(index=index, process=index, f=f) for index, f in enumerate(functions)])
 
 
-def _count_parts(path: Path, mebibytes: int) -> int:
+def _count_parts(history_bytes: int, mebibytes: int) -> int:
     fitting_bytes = mebibytes * 2**20 / PART_MEMORY_PER_BYTE
-    return math.ceil(size_of(path) / min(PART_BYTES, fitting_bytes / PARTS_IN_MEMORY))
+    return math.ceil(history_bytes / min(PART_BYTES, fitting_bytes / PARTS_IN_MEMORY))
 
 
 def _divide(reader: BlockReader, parts: Parts, budget: Budget) -> _Tally:
     counts = Counter[tuple[str, str]]()
     last_ns = 0
+    fault_bytes = 0
     for events in reader.read_events():
+        fault_count = len(parts.fault_events)
         parts.add(events)
+        fault_bytes += len(msgspec.json.encode(parts.fault_events[fault_count:]))
+        if fault_bytes > reader.bytes_max:  # they stay in memory, since every part has them all
+            raise NeedsWholeFileError("its fault events alone do not fit into --memory")
         counts.update([(op.f, op.type) for op in events if op.process != NEMESIS])
         if events:
             last_ns = events[-1].time or 0
@@ -147,7 +150,7 @@ def _judge_parts(
 ) -> tuple[History | None, Result]:
     # "quick" spares a short check a long wait. This check is long anyway, and its certificates are not kept.
     verify = "none" if options.verify == "none" else "all"
-    needs_whole = f"it {_describe_need(reader.path)}"
+    needs_whole = f"it {_describe_need(options)}"
     verdicts = []
     excerpt = None
     part_results: list[PartResult] = []

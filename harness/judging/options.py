@@ -6,14 +6,15 @@ import argparse
 import dataclasses
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from splitbrain.harness.base.errors import HistoryError, UsageError
-from splitbrain.harness.history.files import size_of
-from splitbrain.harness.history.parts import estimate_mebibytes
+from splitbrain.harness.history.files import measure_size, size_of
+from splitbrain.harness.history.parts import MEMORY_PER_BYTE
 from splitbrain.harness.history.reader import find_history_file
 
 if TYPE_CHECKING:
@@ -67,14 +68,27 @@ class CheckOptions:
 
     def fits_into_memory(self) -> bool:
         """Whether the whole history can be judged within --memory."""
-        return not self.memory or estimate_mebibytes(self._measure_history()) <= self.memory
+        return not self.memory or self.history_bytes <= self.history_bytes_max
 
-    def _measure_history(self) -> int:
-        """Return the uncompressed size of the history in bytes; 0 if it cannot be read, which the reader explains."""
+    @property
+    def history_bytes_max(self) -> int:
+        """How many bytes of a history fit into --memory at once; 0 for no limit."""
+        return (self.memory << 20) // MEMORY_PER_BYTE
+
+    @cached_property
+    def history_bytes(self) -> int:
+        """The uncompressed size of the history; 0 if it cannot be read, which the reader explains.
+
+        Raises:
+            HistoryError: It exceeds a limit of `history/files.py`.
+        """
         try:
-            return size_of(find_history_file(self.path))
+            path = find_history_file(self.path)
+            size = size_of(path)
         except (OSError, HistoryError):
             return 0
+        # The size that a file claims must not let it bypass --memory.
+        return measure_size(path) if 0 < size <= self.history_bytes_max else size
 
     def meaning_arguments(self) -> list[str]:
         """Return the options that can change the verdict, as they are typed: `["--model=register"]`."""
@@ -109,7 +123,7 @@ class CheckOptions:
         """
         from splitbrain.checkers.core.protocol import Budget
 
-        default_s = planned_s or max(BUDGET_S, self._measure_history() // BYTES_PER_S)
+        default_s = planned_s or max(BUDGET_S, self.history_bytes // BYTES_PER_S)
         return Budget(self.budget or default_s, mebibytes=self.memory, listener=progress)
 
 

@@ -16,6 +16,7 @@ import msgspec
 
 from splitbrain.harness.base import passwords
 from splitbrain.harness.base.errors import PlanError, suggest_name
+from splitbrain.harness.base.memory import read_bounded
 from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 
 Setting = str | int | float | bool
@@ -311,7 +312,7 @@ def read_fields(path: Path) -> dict[str, Any]:
         PlanError: The file cannot be read, or a field is unknown or has the wrong type.
     """
     try:
-        raw = path.read_bytes()
+        raw = read_bounded(path)
     except OSError as error:
         raise PlanError(f"{path}: the plan cannot be read: {error.strerror}.") from error
     try:

@@ -19,6 +19,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import commands, plugin_files
 from splitbrain.harness.base.errors import InfrastructureError, StoreError
+from splitbrain.harness.base.output import warn
 from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.history import History
 from splitbrain.harness.history.files import digest_of
@@ -83,7 +84,11 @@ def _read_messages(run: Run, stored: RunContents, about_ns: int) -> list[Network
     content = run.read_optional(FILE)
     if stored.origin is None or not content:
         return []
-    return decode_messages(content, stored.origin.clock_ns, about_ns)
+    try:
+        return decode_messages(content, stored.origin.clock_ns, about_ns)
+    except ValueError as error:
+        warn(f"{run.path / FILE} is ignored: {error}.")
+        return []
 
 
 def write_history_page(

@@ -260,6 +260,6 @@ def read_story(run: Run) -> Story | None:
     from splitbrain.reports.story import Story
 
     try:
-        return msgspec.json.decode(run.file("story.json").read_bytes(), type=Story)
-    except (OSError, UsageError, msgspec.MsgspecError):
+        return run.decode("story.json", Story)
+    except UsageError:
         return None

@@ -24,7 +24,7 @@ import msgspec
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import passwords, shutdown, system_files
-from splitbrain.harness.base.errors import BudgetError, HistoryError, SplitbrainError, StoreError
+from splitbrain.harness.base.errors import BudgetError, HistoryError, SplitbrainError, StoreError, UsageError
 from splitbrain.harness.environments.ledger import temporary_folder
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.recording import MESSAGES
@@ -190,7 +190,10 @@ def _clean_logs(run: Run, *, has_users_passwords: bool) -> None:
     """Remove the passwords that are being hidden from every log of the run."""
     for path in run.path.rglob("*.log"):
         name = str(path.relative_to(run.path))
-        data = run.read_optional(name)
+        try:
+            data = run.file(name).read_bytes()  # without a size limit: a huge log must be redacted too
+        except (OSError, UsageError):
+            continue
         if not has_users_passwords and passwords.OUR_PREFIX.encode() not in data:
             continue
         text = data.decode(errors="surrogateescape")

@@ -113,11 +113,8 @@ def _hash_bytes(content: bytes) -> str:
 
 def _read_loop_digest(run: Run) -> str:
     """Return the last digest of the event loop in the run's log; "" if there is none."""
-    log = run.file("log.jsonl")
-    if not log.is_file():
-        return ""
     digest = ""
-    for line in log.read_bytes().splitlines():
+    for line in run.read_optional("log.jsonl").splitlines():
         entry = msgspec.json.decode(line)
         if entry.get("event") == "digest":
             digest = str(entry["digest"])

@@ -20,6 +20,7 @@ import msgspec
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, UsageError
+from splitbrain.harness.base.memory import read_bounded
 from splitbrain.harness.plan.plan import FAULT_ALIASES
 
 FAULTS_FILE: Final = "faults.json"
@@ -180,7 +181,7 @@ def read_facts(folder: Path) -> dict[str, FaultFacts]:
     try:
         if file.is_symlink() or not file.is_file():
             return {}
-        return msgspec.json.decode(file.read_bytes(), type=dict[str, FaultFacts])
+        return msgspec.json.decode(read_bounded(file), type=dict[str, FaultFacts])
     except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
         return {}
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 import gzip
 import heapq
 import re
+import zlib
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.environments.simulation.recording import RecordedEvent
 
 FILE: Final = "messages.json.gz"
+BYTES_MAX: Final = 64 << 20
 SHOWN_MAX: Final = 20_000
 TEXT_MAX: Final = 80
 _FRAME: Final = re.compile(r"^[^\[{]{0,8}(?=[\[{])")
@@ -69,8 +71,15 @@ def decode_messages(content: bytes, origin_ns: int, about_ns: int) -> list[Netwo
         content: The stored messages, as gzipped JSON.
         origin_ns: The simulation's clock when the history began.
         about_ns: The moment, on the history's clock.
+
+    Raises:
+        ValueError: The content is damaged, or expands to more than BYTES_MAX.
     """
-    messages = msgspec.json.decode(gzip.decompress(content), type=list[NetworkMessage])
+    try:
+        text = zlib.decompressobj(wbits=16 + zlib.MAX_WBITS).decompress(content, BYTES_MAX)
+        messages = msgspec.json.decode(text, type=list[NetworkMessage])
+    except (zlib.error, msgspec.MsgspecError) as error:
+        raise ValueError(f"it is damaged, or expands to more than {BYTES_MAX >> 20} MiB") from error
     nearest = heapq.nsmallest(SHOWN_MAX, messages, key=lambda message: abs(message.sent_ns - origin_ns - about_ns))
     return [
         message._replace(

@@ -37,6 +37,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.base.memory import read_bounded
 from splitbrain.harness.history.op import Op, Version
 from splitbrain.harness.history.profile import INFERRED, list_sightings, read_shard_leaders
 from splitbrain.reports.story.skew import NO_SKEW, CorrectedTime, NodeClocks
@@ -153,7 +154,7 @@ def read_origin(log: Path) -> Origin | None:
     try:
         if log.is_symlink() or not log.is_file():
             return None
-        lines = log.read_bytes().splitlines()
+        lines = read_bounded(log).splitlines()
     except OSError:
         return None
     origin = None
@@ -271,8 +272,8 @@ def _read_file(path: Path) -> Iterator[_RawLine]:
     node = path.parent.name
     file = f"{node}/{path.name}"
     size = 0
-    with path.open("rb") as lines:
-        for number, raw in enumerate(lines, 1):
+    with path.open("rb") as log:
+        for number, raw in enumerate(iter(lambda: log.readline(BYTES_MAX + 1), b""), 1):
             size += len(raw)
             if size > BYTES_MAX:
                 break

@@ -154,6 +154,6 @@ def _was_traced(result: Result) -> bool:
 def read_experiments(run: Run) -> ExperimentResults:
     """Read what repetitions of a run showed; nothing if the file is missing or damaged."""
     try:
-        return msgspec.json.decode(run.read_optional(EXPERIMENTS_FILE), type=ExperimentResults)
-    except msgspec.MsgspecError:
+        return run.decode(EXPERIMENTS_FILE, ExperimentResults)
+    except SplitbrainError:
         return ExperimentResults()

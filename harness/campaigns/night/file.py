@@ -32,6 +32,7 @@ import msgspec
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness.archive.record import Expect
 from splitbrain.harness.base.errors import PlanError, UsageError, find_meant
+from splitbrain.harness.base.memory import read_bounded
 from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration, find_combination
 from splitbrain.harness.judging.findings import list_installed_kinds
@@ -125,7 +126,7 @@ def read_night(path: Path) -> NightFile:
         PlanError: The file cannot be read, or a field is wrong.
     """
     try:
-        fields = msgspec.toml.decode(path.read_bytes())
+        fields = msgspec.toml.decode(read_bounded(path))
         if "plans" in fields:
             raise ValueError('give each plan file its own [[configurations]], with plan = "FILE"')
         if "configurations" in fields or "hunts" in fields:
