@@ -28,6 +28,7 @@ from splitbrain.harness.archive.jobs import (
 from splitbrain.harness.archive.manifests import is_manifest_folder
 from splitbrain.harness.archive.marks import KnownFinding
 from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Record, day_of, name_night
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import StoreError, UsageError
 
@@ -269,8 +270,11 @@ def _make_counted_job(job: Job, gaps: Sequence[NightGap], *, is_stale: bool) -> 
 def _copy_runs(store: Path, jobs: Sequence[Job], night: str) -> list[Record]:
     folders = {record.run: job.store / record.run for job in jobs for record in job.records}
     for run, folder in folders.items():
+        target = Run(store).file(run)
+        for path in target.rglob("*"):
+            Run(store).file(str(path.relative_to(store)))  # raises for a link, which the copy would write through
         try:
-            shutil.copytree(folder, store / run, ignore=_find_links, dirs_exist_ok=True)
+            shutil.copytree(folder, target, ignore=_find_special_files, dirs_exist_ok=True)
         except OSError as error:
             raise StoreError(f"Cannot copy {folder} into {store}: {error}.") from error
     records = [msgspec.structs.replace(record, night=night) for job in jobs for record in job.records]
@@ -278,6 +282,7 @@ def _copy_runs(store: Path, jobs: Sequence[Job], night: str) -> list[Record]:
     return records
 
 
-def _find_links(folder: str, names: list[str]) -> list[str]:
-    """Links are not copied: one in a downloaded artefact could point at any file of this machine."""
-    return [name for name in names if Path(folder, name).is_symlink()]
+def _find_special_files(folder: str, names: list[str]) -> list[str]:
+    """Links, pipes and devices are not copied: in a download, they could expose any local file, or never end."""
+    paths = [Path(folder, name) for name in names]
+    return [path.name for path in paths if path.is_symlink() or not (path.is_file() or path.is_dir())]

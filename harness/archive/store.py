@@ -94,10 +94,12 @@ class Run:
         """Return the path of a file or folder in the run, which need not exist; `name` may have folders.
 
         Raises:
-            UsageError: It is a link, lies behind one, or is neither a file nor a folder.
+            UsageError: It is outside the run, is a link, lies behind one, or is neither a file nor a folder.
         """
         path = self.path
         for part in Path(name).parts:
+            if part in ("..", "/") or "\0" in part:
+                raise UsageError(f"{name!r} is not a path inside {self.path}.")
             path = path / part
             if not os.path.lexists(path):
                 continue
@@ -290,6 +292,8 @@ def create_folder(store: Path, family: str, run_id: str = "") -> Run:
     """
     name = run_id or f"{clock.utc_now():%Y%m%dT%H%M%S}-{secrets.token_hex(3)}"
     run = Run(store / family / name)
+    if os.path.islink(store / family):  # noqa: PTH114 - Path raises if the store is inaccessible
+        raise StoreError(f"{store / family} is a symbolic link, and no link in a store is followed.")
     try:
         run.path.mkdir(parents=True)
     except OSError as error:
@@ -307,6 +311,14 @@ def open_run(path: Path) -> Run:
     if not (path / "plan.json").is_file():
         raise UsageError(f"{path} is not a run directory: it has no plan.json.")
     return Run(path.resolve())
+
+
+def reject_planted_link(output: Path) -> None:
+    """Raise `UsageError` if an output file that the user named is a symbolic link in a run, a hunt or a store."""
+    if output.is_symlink() and any(
+        output.with_name(name).exists() for name in ("plan.json", "hunt.json", "index.jsonl")
+    ):
+        raise UsageError(f"{output} is a symbolic link, and no link in a run directory is followed.")
 
 
 def find_runs(store: Path) -> list[Path]:

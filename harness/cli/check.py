@@ -180,6 +180,8 @@ def check(path: str | Path, *, model: str | None = None) -> Result:
     Raises:
         SplitbrainError: The history is missing or malformed, its model is unknown, or reading it takes too long.
     """
+    if "\0" in str(path):
+        raise HistoryError(f"{str(path)!r}: a path cannot contain a null character.")
     options = CheckOptions(follow_latest(Path(path)), model=model)
     return _check(options, progress=lambda _step: None).result
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from splitbrain.harness.archive.store import Run
+from splitbrain.harness.archive.store import Run, reject_planted_link
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.history import History
 from splitbrain.harness.judging.options import CheckOptions
@@ -58,6 +58,7 @@ def validate_page(page: Path, history: Path) -> None:
     Raises:
         UsageError: The page would replace the history, or its folder does not exist.
     """
+    reject_planted_link(page)
     if page.exists() and history.exists() and page.samefile(history):
         raise UsageError(f"{page} is the history itself, which the page would replace: use another name.")
     if not page.parent.is_dir():

@@ -60,7 +60,7 @@ def _add_commands(parent: argparse.ArgumentParser, summaries: Mapping[str, str],
         if hasattr(module, "build_parser"):
             parser = module.build_parser()
         for action in parser._actions:
-            if action.type is Path:
+            if action.type is Path or action.dest == "store":
                 action.complete = shtab.FILE  # type: ignore[attr-defined]  # where shtab looks for it
             if action.dest in NAMES and not action.choices:
                 action.choices = registry.names(NAMES[action.dest])

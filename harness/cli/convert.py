@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from splitbrain.harness.archive.store import reject_planted_link
 from splitbrain.harness.base.errors import HistoryError, StoreError, UsageError
 from splitbrain.harness.history.fields import Names, parse_names
 from splitbrain.harness.history.reader import find_run_folder, read_history
@@ -35,6 +36,7 @@ def convert(source: Path, target: Path, names: Sequence[str] = ()) -> int:
     file_format = target.suffix.removeprefix(".")
     if file_format not in FORMATS:
         raise UsageError(f"{target}: the name does not say which format to write. End it with .jsonl or .edn.")
+    reject_planted_link(target)
     file = Path(os.path.realpath(target))  # write through a link instead of replacing it
     if os.path.lexists(file) and not file.is_file():
         raise UsageError(f"{target}: is not a regular file, so it cannot be replaced; name another target.")
@@ -42,7 +44,7 @@ def convert(source: Path, target: Path, names: Sequence[str] = ()) -> int:
     write = write_edn if file_format == "edn" else write_jsonl
     temporary = file.with_name(f"{file.name}.{os.getpid()}.part")
     try:
-        with temporary.open("wb") as stream:
+        with temporary.open("xb") as stream:
             write(history, stream)
         temporary.replace(file)
     except RecursionError as error:

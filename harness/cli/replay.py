@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from splitbrain.harness.archive.store import default_store, open_run
+from splitbrain.harness.archive.store import default_store, open_run, reject_planted_link
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli.stored_runs import find_latest, find_run
 from splitbrain.harness.interfaces import arguments
@@ -41,6 +41,7 @@ def main(argv: Sequence[str]) -> int:
     run = open_run(find_run(path))
     facts, trace = replay(run, trace_format)
     if trace_format is not None:
+        reject_planted_link(Path(trace_file))
         try:
             Path(trace_file).write_bytes(trace)
         except OSError as error:

@@ -162,8 +162,17 @@ class Parser(argparse.ArgumentParser):
 def add_store(parser: argparse.ArgumentParser | argparse._ArgumentGroup, default: Path | None = None) -> None:
     """Add --store."""
     parser.add_argument(
-        "--store", type=Path, default=default, help="folder for results (default: $SPLITBRAIN_STORE, else ./store)"
+        "--store",
+        type=_store_path,
+        default=default,
+        help="folder for results (default: $SPLITBRAIN_STORE, else ./store)",
     )
+
+
+def _store_path(text: str) -> Path:
+    if not text:  # usually an unset variable, and Path would take it for the working directory
+        raise argparse.ArgumentTypeError("must name a directory, not ''")
+    return Path(text)
 
 
 def add_known(parser: argparse.ArgumentParser, default: Path | None = None) -> None:

@@ -10,7 +10,7 @@ from typing import Final
 from splitbrain.harness.archive import index, pruning
 from splitbrain.harness.archive.marks import KNOWN, KnownFinding, add_mark, read_marks
 from splitbrain.harness.archive.pruning import Retention
-from splitbrain.harness.archive.store import Run
+from splitbrain.harness.archive.store import Run, reject_planted_link
 from splitbrain.harness.archive.triage import Triage, triage
 from splitbrain.harness.base.errors import SplitbrainError, StoreError, UsageError, suggest_name
 
@@ -100,5 +100,6 @@ def mark_known(store: Path, known: Path, finding_id: str, reason: str, link: str
     mark = KnownFinding(
         configuration=finding.configuration.key, fault=finding.fault, anomaly=finding.anomaly, reason=reason, link=link
     )
+    reject_planted_link(known)
     add_mark(known, mark)
     return mark

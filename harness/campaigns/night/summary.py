@@ -104,7 +104,7 @@ def _print_summary(summary: NightSummary) -> None:
 def _write_summary(summary: NightSummary, options: argparse.Namespace) -> None:
     """Write the night's pages, the page of all runs, and the annotations for a CI service."""
 
-    folder = Run(options.store / overview.NIGHTS)
+    folder = Run(Run(options.store).file(overview.NIGHTS))
     contents = {
         "html": render_night(summary),
         "md": formats.render_night_markdown(summary).encode(errors="backslashreplace"),
