@@ -32,7 +32,7 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import read_plan
 from splitbrain.harness.publishing.keep import begin_run, keep, write_reports
-from splitbrain.harness.publishing.stories import build_run_story, list_finished
+from splitbrain.harness.publishing.stories import build_run_story, list_finished, read_result
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
@@ -116,7 +116,7 @@ def reduce_finding(
         StoreError: The reduced run cannot be written.
     """
     refuse_scenario(run)
-    result = run.result()
+    result = read_result(run)
     wanted = choose_anomalies(result, anomaly)
     if not environment_traits(plan.on).is_simulated:
         campaign = _TrialCampaign(run, plan, wanted, base_image, report)
@@ -160,7 +160,7 @@ def _annotate(run: Run, tried: ExperimentResults) -> ReducedFinding:
     """Store what was tried with a run, and write its reports again."""
     tried = msgspec.structs.replace(tried, instruments=read_experiments(run).instruments)
     run.write(EXPERIMENTS_FILE, msgspec.json.encode(tried))
-    result = run.result()
+    result = read_result(run)
     return ReducedFinding(run=run, result=result, story=write_reports(run, result))
 
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import tempfile
 from pathlib import Path
 
 import msgspec
 
 from splitbrain.harness.base.errors import HistoryError, UsageError
 from splitbrain.harness.cli.check_result import CheckResult, with_story
+from splitbrain.harness.cli.fresh_pages import make_directory
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.loading import load_history
 from splitbrain.harness.judging.options import CheckOptions
@@ -32,6 +32,6 @@ def check_file(file: Path) -> CheckResult:
 
 def write_temporary_page(file: Path, checked: CheckResult) -> Path:
     """Write the page of a history file into a new temporary folder, which stays for the browser."""
-    page = Path(tempfile.mkdtemp(prefix="splitbrain-page-")) / f"{file.stem}.html"
+    page = make_directory() / f"{file.stem}.html"
     checked.write_page(page, CheckOptions(file))
     return page

@@ -111,7 +111,7 @@ def _with_process_options(test: Test, options: CheckOptions) -> Test:
 def _read_violation(run: Run) -> Result | None:
     """Return the stored result of a run, if that is a violation."""
     try:
-        stored = run.result()
+        stored = stories.read_result(run)
     except UsageError:
         return None
     return stored if stored.outcome == "violation" else None

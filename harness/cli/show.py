@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from splitbrain.harness.archive.store import Run, default_store, find_runs, latest_run, open_run
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.cli import fresh_pages
 from splitbrain.harness.cli.check_result import CheckResult
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.runs.index import write_index
@@ -132,8 +133,12 @@ def _show_hunt(hunt: HuntReport, *, web: bool) -> None:
     from splitbrain.reports.terminal.hunt import format_summary
 
     if web:
-        _open_in_browser(Path(hunt.page))
-        sys.stdout.write(f"{hunt.page}\n")
+        target = Path(hunt.page).parent
+        if has_browser(os.environ, sys.platform):
+            target = fresh_pages.make_directory() / "hunt" / "latest"  # as deep as in a store: it links two levels up
+        page = fresh_pages.write_hunt(hunt, target)
+        _open_in_browser(page)
+        sys.stdout.write(f"{page}\n")
     else:
         sys.stdout.write(format_summary(hunt))
 
@@ -143,6 +148,8 @@ def _show_store(store: Path, form: str | None, known: Path | None, *, web: bool)
         raise UsageError(f"--format is for one run, and {store} holds many: name one, such as {latest_run(store)}.")
     if web:
         page = write_index(store, known)
+        if has_browser(os.environ, sys.platform):
+            page = fresh_pages.write_store(store, known, fresh_pages.make_directory())
         _open_in_browser(page)
         sys.stdout.write(f"{page}\n")
     elif _has_terminal():
@@ -154,7 +161,7 @@ def _show_store(store: Path, form: str | None, known: Path | None, *, web: bool)
 
 def _print_run(path: Path, form: str) -> None:
     run = open_run(path)
-    result = run.result()
+    result = stories.read_result(run)
     system_files.warn_unless_loaded(str(result.plan.get("system", "")))
     if form == "files":
         keep.write_reports(run, result)
@@ -180,12 +187,11 @@ def _print_in_format(run: Run | None, result: Result, story: Story, form: str) -
 
 
 def open_page(path: Path) -> Path:
-    """Show the page of a run directory if there is a browser; returns the page's path."""
+    """Render the report of a run directory, open it if there is a browser, and return its path."""
     run = open_run(path)
-    if not run.report_path.is_file():
-        keep.write_reports(run, run.result())
-    _open_in_browser(run.report_path)
-    return run.report_path
+    page = fresh_pages.write_run(run, run.path)
+    _open_in_browser(page)
+    return page
 
 
 def _open_in_browser(page: Path) -> None:
@@ -252,7 +258,7 @@ def load_run(path: Path) -> LoadedRun:
     from splitbrain.reports.viewer.loaded import LoadedRun
 
     run = open_run(path)
-    result = run.result()
+    result = stories.read_result(run)
     stored = stories.load_stored(run, result)
     result = stories.complete_result(result, stored.sources.history)
     story = build_story(result, stored.sources)

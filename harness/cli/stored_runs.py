@@ -33,7 +33,7 @@ def find_latest(store: Path) -> Path:
 
 
 def read_hunt(path: Path) -> HuntReport | None:
-    """The report in a hunt's directory, with the present path of its page; None for any other path.
+    """The report in a hunt's directory, with the present paths of its page and runs; None for any other path.
 
     Raises:
         UsageError: It is broken.
@@ -41,11 +41,19 @@ def read_hunt(path: Path) -> HuntReport | None:
     if not (path / REPORT).is_file():
         return None
     folder = Run(path)
-    try:
-        report = msgspec.json.decode(folder.read_optional(REPORT), type=HuntReport)
-    except msgspec.MsgspecError as error:
-        raise UsageError(f"{path / REPORT}: is broken: {error}.") from error
-    return msgspec.structs.replace(report, page=str(folder.file("hunt.html")))
+    report = folder.decode(REPORT, HuntReport)
+
+    def locate(run: str) -> str:
+        """Stored paths are untrusted, and the store may have been moved."""
+        return run and str(folder.file(f"runs/{Path(run).parent.name}/{Path(run).name}"))
+
+    findings = []
+    for finding in report.findings:
+        run, reduced = locate(finding.run), locate(finding.reduced)
+        plan = str(Path(reduced or run, "plan.json"))
+        findings.append(msgspec.structs.replace(finding, run=run, reduced=reduced, plan=plan))
+    problems = tuple(msgspec.structs.replace(problem, run=locate(problem.run)) for problem in report.problems)
+    return msgspec.structs.replace(report, page=str(path / "hunt.html"), findings=tuple(findings), problems=problems)
 
 
 def find_run(path: Path) -> Path:
@@ -59,6 +67,4 @@ def find_run(path: Path) -> Path:
         return path
     if not report.findings:
         raise UsageError(f"The hunt {path} has no finding. `splitbrain show {path}` says what it tried.")
-    # The store may have been moved, or the hunt started in another folder.
-    stored = Path(report.findings[0].reduced or report.findings[0].run)
-    return Run(path).file(f"runs/{stored.parent.name}/{stored.name}")
+    return Path(report.findings[0].reduced or report.findings[0].run)

@@ -8,10 +8,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
+
+import msgspec
 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.history import History
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.promises.explain import RunPromises
@@ -25,6 +28,26 @@ if TYPE_CHECKING:
     from splitbrain.harness.verdicts.verdict import Anomaly
     from splitbrain.reports.story import Story, StorySources
     from splitbrain.reports.story.stored import RunContents
+
+
+def read_result(run: Run) -> Result:
+    """Read a stored verdict for display. Its command to reproduce the run is rebuilt, since users paste it.
+
+    Raises:
+        UsageError: The verdict or the plan is missing or broken, or the verdict was made for another plan.
+    """
+    from splitbrain.harness.runs.repeat_command import repeat_command
+
+    result = run.result()
+    plan = run.plan()
+    planned = run.decode("plan.json", dict[str, Any])
+    for name in planned:
+        if result.plan.get(name, planned[name]) != planned[name]:
+            raise UsageError(
+                f"{run.path}: verdict.json belongs to another run: it differs from plan.json in {name!r}."
+                " `splitbrain check` writes a new one."
+            )
+    return msgspec.structs.replace(result, repeat=result.repeat and repeat_command(plan))
 
 
 def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
