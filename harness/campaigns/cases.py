@@ -53,6 +53,7 @@ class CaseResult(Generic[Facts]):
         files: Its content, on the way to the store.
         run: The directory, once it is in the store.
         printed: The end of what the worker printed meanwhile.
+        store_failure: As `KeptRun.failure`.
     """
 
     outcome: Outcome
@@ -67,6 +68,7 @@ class CaseResult(Generic[Facts]):
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     run: Run | None = None
     printed: str = ""
+    store_failure: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -165,6 +167,7 @@ class WorkerContext:
         """Write the reports of a run that is worth keeping, and return the result of its case."""
         if self.cut_off_by and finished.result.outcome != "violation":
             is_worth_keeping = False
+        store_failure = ""
         if is_worth_keeping:
             is_simulated_violation = finished.result.outcome == "violation" and finished.test.environment.is_simulated
             if is_simulated_violation and finished.recording is None:  # the page of a violation shows the messages
@@ -172,7 +175,7 @@ class WorkerContext:
                     finished = replace(finished, recording=self.repeat(finished, "messages").recording)
             self.watchdog.on_phase("report")
             store = self.run.path.parents[1]  # <store>/<system>-<workload>/<run>
-            keep(finished, store, index=False)
+            store_failure = keep(finished, store, index=False).failure
         return CaseResult(
             outcome=finished.result.outcome,
             reason=finished.result.reason,
@@ -181,6 +184,7 @@ class WorkerContext:
             is_surprising=finished.result.outcome == "violation",
             is_interrupted=finished.result.interrupted,
             is_worth_keeping=is_worth_keeping,
+            store_failure=store_failure,
         )
 
 

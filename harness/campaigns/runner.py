@@ -348,6 +348,8 @@ class _Runner:
             if not index_run(run, case, self._campaign.night):
                 self.result.unindexed += 1
             self.result.made.append(run.name_in_store)
+            if result.store_failure:
+                self.result.error = StoreError(result.store_failure)
             result = replace(result, run=run, files={})
         self._arrived[attempt.position] = (case, result)
 

@@ -90,7 +90,7 @@ class CampaignResult:
         made: The directories that should have a record, relative to the store.
         unindexed: How many kept runs the index lacks, because it could not be written.
         is_interrupted: Whether Ctrl-C or SIGTERM ended it early.
-        error: What else ended it early, such as a full disk.
+        error: What else ended it early or kept it from writing a report, such as a full disk.
     """
 
     total: RunTally = field(default_factory=RunTally)

@@ -146,10 +146,8 @@ def _run_once(test: Test, store: Path, args: argparse.Namespace) -> int:
     if args.keep:
         overview.prune(store, args.keep, find_marks(args.plan), [kept.run])
     overview.refresh(store)
-    if kept.result.exit_code == 0 and not kept.run.report_path.is_file():  # CI must not pass without its reports
-        raise StoreError(
-            f"The run is valid, but its reports are missing. To write them: splitbrain check {kept.run.path}"
-        )
+    if kept.failure:
+        raise StoreError(kept.failure)
     return kept.result.exit_code
 
 

@@ -42,12 +42,15 @@ class KeptRun:
         result: What `verdict.json` holds: the result without certificates.
         story: The explanation of the result.
         record: Its entry in the store's index.
+        failure: If the run would pass but its reports could not be written, a sentence that says so; else "". Commands
+            then exit with 255, because CI must not pass without its reports.
     """
 
     run: Run
     result: Result
     story: Story
     record: Record
+    failure: str = ""
 
 
 def begin_run(test: Test, store: Path) -> Path:
@@ -90,7 +93,11 @@ def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = T
     record = records.make_record(run, finished.plan, result, story, night=night)
     if index:
         records.add_to_index(run, [record])
-    return KeptRun(run=run, result=result, story=story, record=record)
+    failure = ""
+    if result.exit_code == 0 and not run.report_path.is_file():
+        path = run.destination or run.path
+        failure = f"The run is valid, but its reports are missing. To write them: splitbrain check {path}"
+    return KeptRun(run=run, result=result, story=story, record=record, failure=failure)
 
 
 def _write_verdict_first(run: Run, result: Result) -> None:
