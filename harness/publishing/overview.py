@@ -55,12 +55,12 @@ def find_summary(store: Path) -> str:
     return page if (store / page).is_file() else ""
 
 
-def refresh(store: Path, *, after_batch: bool = False) -> None:
+def refresh(store: Path, known: Path | None = None, *, after_batch: bool = False) -> None:
     """Write the page after a batch. After a single run, do so only if the store is small. Errors become warnings."""
     try:
         index_file = store / index.INDEX
         if index_file.exists() and (after_batch or index_file.stat().st_size <= QUICK_INDEX_BYTES):
-            write_overview(store)
+            write_overview(store, known)
     except (OSError, SplitbrainError) as error:
         sys.stderr.write(f"The page of all runs was not written. {error}\n")
 

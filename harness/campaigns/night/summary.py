@@ -113,7 +113,7 @@ def _write_summary(summary: NightSummary, options: argparse.Namespace) -> None:
     for suffix, content in contents.items():
         folder.write(f"{summary.night}.{suffix}", content)
         folder.write(f"latest.{suffix}", content)  # a copy, since artefacts of CI services lose links
-    overview.write_overview(options.store, options.known)
+    overview.refresh(options.store, options.known, after_batch=True)
     sys.stdout.write(f"\nsummary  {folder.path / summary.night}.html\n")
     if options.annotate == "github":
         sys.stdout.write(formats.render_github_annotations(summary))
