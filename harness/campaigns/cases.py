@@ -52,6 +52,7 @@ class CaseResult(Generic[Facts]):
         run_id: The name of that directory.
         files: Its content, on the way to the store.
         run: The directory, once it is in the store.
+        record: Its record, once it is in the store; None if it has none of its own.
         printed: The end of what the worker printed meanwhile.
         store_failure: As `KeptRun.failure`.
     """
@@ -67,6 +68,7 @@ class CaseResult(Generic[Facts]):
     run_id: str = ""
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     run: Run | None = None
+    record: Record | None = None
     printed: str = ""
     store_failure: str = ""
 

@@ -345,12 +345,13 @@ class _Runner:
             result = replace(result, run=None)  # a path from another machine means nothing here
         if result.is_worth_keeping and case.is_always_kept and not self._campaign.summary_folder:
             run = store_run(self._store, case, result)
-            if not index_run(run, case, self._campaign.night):
+            record, is_indexed = index_run(run, case, self._campaign.night)
+            if not is_indexed:
                 self.result.unindexed += 1
             self.result.made.append(run.name_in_store)
             if result.store_failure:
                 self.result.error = StoreError(result.store_failure)
-            result = replace(result, run=run, files={})
+            result = replace(result, run=run, record=record, files={})
         self._arrived[attempt.position] = (case, result)
 
     def _deliver_arrived(self, *, in_order: bool) -> None:

@@ -16,6 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import StoreError, UsageError
@@ -59,16 +60,20 @@ def store_run(store: Path, case: Case[Any], result: CaseResult[Any]) -> Run:
     return run
 
 
-def index_run(run: Run, case: Case[Any], night: str) -> bool:
-    """Add a stored run to the index, by what its files say. If that fails, standard error says why."""
+def index_run(run: Run, case: Case[Any], night: str) -> tuple[Record | None, bool]:
+    """Add a stored run to the index, by what its files say. If that fails, standard error says why.
+
+    Returns:
+        Its record, or None if it has no readable verdict; and whether the index has it.
+    """
     try:
         result = run.result()
     except UsageError as error:
         sys.stderr.write(f"The run was not added to the index. {error}\n")
-        return False
+        return None, False
     story = records.read_story(run) or build_story_without_history(result)  # the disk may have been full
     record = records.make_record(run, case.plan, result, story, night=night)
-    return records.add_to_index(run, [case.complete_record(record)])
+    return record, records.add_to_index(run, [case.complete_record(record)])
 
 
 def _unpack(store: Path, plan: Plan, result: CaseResult[Any]) -> Run:

@@ -25,8 +25,6 @@ from splitbrain.harness.campaigns.tally import (
     pick_most_urgent,
 )
 from splitbrain.harness.interfaces.arguments import print_json
-from splitbrain.harness.publishing.records import read_story
-from splitbrain.reports.story.guarantees import select_untested
 
 STATES: Final = {
     AS_EXPECTED_CODE: "as expected",
@@ -76,8 +74,8 @@ class ManyRuns:
         run = result.run
         assert run is not None, "a night keeps every run"
         self.made.append(run)
-        story = read_story(run)
-        untested = select_untested(case.plan.guarantees, story.guarantees) if story else ()
+        record = result.record
+        untested = record.untested if record else ()
         if self._args.json:
             self._rows.append(
                 {
@@ -94,8 +92,8 @@ class ManyRuns:
             self._last_configuration = case.configuration
             _print(f"{case.name} ({_describe_expectation(case)})")
         _print(f"seed {case.plan.seed:<8} {result.outcome:<14} {run.path}")
-        if result.outcome == "violation" and story:
-            _print(f"{'':14}{story.headline}{_describe_allowance(case, result)}")
+        if result.outcome == "violation" and record:
+            _print(f"{'':14}{record.headline}{_describe_allowance(case, result)}")
         if result.reason:
             _print(f"{'':14}{result.reason}")
         elif untested:
