@@ -11,7 +11,9 @@ no reads, later questions leave it out.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+import zlib
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
@@ -20,10 +22,13 @@ import msgspec
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.op import NEMESIS, READS_CUT, Op
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads.keys import list_reads
 
 READ_BACK_S: Final = 45.0
 """No question is begun after this time, however long the run was."""
 PAUSE_S: Final = 0.3
+WRITE_ONCE: Final = "w"
+"""The prefix of write-once keys."""
 ROUNDS_MAX: Final = 6
 """How often the nodes are asked if none answers. The rounds must outlast an election that begins after recovery."""
 ROUNDS_IF_ANSWERED: Final = 3
@@ -186,6 +191,23 @@ class ReadBack:
 def read_back(plan: Plan, questions: Iterable[Question]) -> Generator:
     """Ask the plan's nodes these questions, beginning with the first."""
     return ReadBack(questions=tuple(questions), nodes=plan.called_nodes())
+
+
+def list_questions(events: Sequence[Op], nodes: int) -> Iterator[Question]:
+    """Order the final reads so that they are a fair sample of the run if the time is too short for all."""
+    value_of = {op.key: op.value for op in events if op.type == "invoke" and op.key == f"{WRITE_ONCE}{op.value}"}
+    acknowledged = [op.key for op in events if op.f == "write" and op.type == "ok" and op.key in value_of]
+    # The order of hashes spreads the keys over the whole run, and draws no random number.
+    acknowledged.sort(key=lambda key: zlib.crc32(key.encode()))
+    write_once_questions = deque(Question(Op(f="read", key=key), expected=value_of[key]) for key in acknowledged)
+
+    # A hot key costs one read for each node. After each, spend as many reads on write-once keys.
+    hot_events = [op for op in events if op.key not in value_of]
+    for read in list_reads(hot_events, ("write", "cas")):
+        yield Question(read)
+        for _ in range(min(nodes, len(write_once_questions))):
+            yield write_once_questions.popleft()
+    yield from write_once_questions
 
 
 def ask_for_latest(events: Iterable[Op]) -> Question | None:

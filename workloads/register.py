@@ -16,9 +16,7 @@ Some clients are impatient, and each node has a reader of its own: see `workload
 
 from __future__ import annotations
 
-import zlib
-from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
@@ -33,17 +31,15 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.deletes import NullDeletes
 from splitbrain.workloads import messages
 from splitbrain.workloads.data import SLOW_MS, SLOW_TIMES_MS, VALUE_BYTES, VALUE_SIZES
-from splitbrain.workloads.keys import RotatingKeys, list_reads
+from splitbrain.workloads.keys import RotatingKeys
 from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import Question, ask_for_latest, read_back
+from splitbrain.workloads.read_back import WRITE_ONCE, Question, ask_for_latest, list_questions, read_back
 from splitbrain.workloads.readers import with_readers
 from splitbrain.workloads.roles import Roles, assign_roles
 
 if TYPE_CHECKING:  # `splitbrain run --help` loads this workload, and should not wait for NumPy and the checkers
     from splitbrain.checkers.core.protocol import Checker
 
-WRITE_ONCE: Final = "w"
-"""The prefix of write-once keys."""
 DELETED_ONCE: Final = "d"
 """The prefix of keys that are written once and deleted once."""
 DOOMED_MAX: Final = 40
@@ -158,23 +154,6 @@ def _is_fresh(key: Any) -> bool:
 
 def _is_deletable(hot_key: str) -> bool:
     return int(hot_key[1:]) % 2 == 0
-
-
-def list_questions(events: Sequence[Op], nodes: int) -> Iterator[Question]:
-    """Order the final reads so that they are a fair sample of the run if the time is too short for all."""
-    value_of = {op.key: op.value for op in events if op.type == "invoke" and op.key == f"{WRITE_ONCE}{op.value}"}
-    acknowledged = [op.key for op in events if op.f == "write" and op.type == "ok" and op.key in value_of]
-    # The order of hashes spreads the keys over the whole run, and draws no random number.
-    acknowledged.sort(key=lambda key: zlib.crc32(key.encode()))
-    write_once_questions = deque(Question(Op(f="read", key=key), expected=value_of[key]) for key in acknowledged)
-
-    # A hot key costs one read for each node. After each, spend as many reads on write-once keys.
-    hot_events = [op for op in events if op.key not in value_of]
-    for read in list_reads(hot_events, ("write", "cas")):
-        yield Question(read)
-        for _ in range(min(nodes, len(write_once_questions))):
-            yield write_once_questions.popleft()
-    yield from write_once_questions
 
 
 def _list_refused(events: Sequence[Op]) -> list[Question]:

@@ -34,8 +34,7 @@ from splitbrain.workloads import messages
 from splitbrain.workloads.data import VALUE_BYTES, VALUE_SIZES
 from splitbrain.workloads.keys import RotatingKeys
 from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import Question, ask_for_latest, read_back
-from splitbrain.workloads.register import WRITE_ONCE, list_questions
+from splitbrain.workloads.read_back import WRITE_ONCE, Question, ask_for_latest, list_questions, read_back
 from splitbrain.workloads.roles import Roles, assign_roles
 
 GUARANTEES: Final = (RYW, MR)

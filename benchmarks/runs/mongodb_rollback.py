@@ -18,7 +18,7 @@ import bson
 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history.reader import read_history
-from splitbrain.workloads.register import WRITE_ONCE
+from splitbrain.workloads.read_back import WRITE_ONCE
 
 
 def read_rolled_back_keys(run: Path) -> set[str]:

@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.harness.testing.plans import run_plan
 from splitbrain.system_under_test.leader_follower.core.log import Log
-from splitbrain.workloads.register import WRITE_ONCE
+from splitbrain.workloads.read_back import WRITE_ONCE
 
 QUICK = {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300}
 SHORT = {
