@@ -33,11 +33,10 @@ import hypothesis
 import pytest
 
 from splitbrain.harness.base import clock, deadline
-from tests.support import ROOT, torture
+from tests.support import PACKAGES, ROOT, torture
 
 pytest.register_assert_rewrite("tests.support.ground_truth")
 
-PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
 ENGINE_ANSWER_S = 10
 ENGINE_SOCKET = Path("/var/run/docker.sock")
 TEST_S = 600

@@ -4,3 +4,5 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 """The top of the project."""
+PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
+"""The source directories."""

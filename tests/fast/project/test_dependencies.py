@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from packaging.requirements import Requirement
 
-from tests.support import ROOT, documents
+from tests.support import PACKAGES, ROOT, documents
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 TO_RUN = {Requirement(text).name for text in PROJECT["project"]["dependencies"]}
@@ -22,7 +22,6 @@ OPTIONAL_IMPORTS = {"clingo", "distributed"}
 """Extras that the code imports only if they are installed."""
 PACKAGE_OF = {"yaml": "pyyaml"}
 """The modules whose package has another name."""
-PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
 
 
 def read_documented_reasons(heading: str) -> dict[str, str]:

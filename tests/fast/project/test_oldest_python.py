@@ -2,9 +2,7 @@
 
 import re
 
-from tests.support import ROOT
-
-PACKAGES = ("checkers", "harness", "reports", "system_under_test", "workloads")
+from tests.support import PACKAGES, ROOT
 
 
 def test_no_regular_expression_has_a_possessive_group():

@@ -7,9 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support import ROOT
-
-PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
+from tests.support import PACKAGES, ROOT
 
 INSTEAD = {
     r"vacuous|vacuity": "untested",

@@ -23,10 +23,9 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
-from tests.support import ROOT
+from tests.support import PACKAGES, ROOT
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
-PACKAGES = {"harness", "system_under_test", "checkers", "workloads", "reports"}
 GROUPS = {
     f"splitbrain.{kind}"
     for kind in ("systems", "workloads", "faults", "checkers", "models", "reports", "environments", "clients")

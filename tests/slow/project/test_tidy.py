@@ -9,9 +9,8 @@ from pathlib import Path
 
 from packaging.requirements import Requirement
 
-from tests.support import ROOT
+from tests.support import PACKAGES, ROOT
 
-PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
 DEPENDENCIES = frozenset(Requirement(text).name for text in PROJECT["dependencies"])
 
