@@ -124,7 +124,7 @@ class Run:
         first_line, _, _ = self.read_optional("log.jsonl").partition(b"\n")
         try:
             return msgspec.json.decode(first_line, type=dict[str, Any])
-        except msgspec.MsgspecError:
+        except (msgspec.MsgspecError, RecursionError):
             return {}
 
     def plan(self) -> Plan:

@@ -7,8 +7,8 @@
 A run records to `history.jsonl`, which stays readable if the harness is killed, and compresses it at the end.
 Compression is detected from a file's content, not its name.
 
-A history is untrusted. Every function here reads it through `_BoundedReader`, which raises `HistoryError` for an
-overlong line, a decompression bomb, or the holes of a sparse file.
+A history is untrusted. Every function here reads it through `open_history`, which raises `HistoryError` for an
+overlong line, a decompression bomb, or a sparse file.
 
 Level 3 of gzip makes a history six times smaller at 56 MB/s, and unpacks 280 MB/s. That is a thirtieth of what parsing
 takes. Zstandard is two to three times as fast, which nobody would notice, and needs a package.
@@ -61,6 +61,8 @@ def open_history(path: Path) -> BinaryIO:
     """
     if not stat.S_ISREG(path.stat().st_mode):
         raise OSError(errno.EINVAL, "it is not a regular file")
+    if _is_sparse(path):
+        raise HistoryError(f"{path}: it is a sparse file, with a hole of null bytes; wanted a history.")
     file = gzip.open(path) if is_packed(path) else path.open("rb")  # noqa: SIM115 - the reader closes it
     return cast(BinaryIO, io.BufferedReader(_BoundedReader(path, file), _CHUNK))
 
@@ -147,6 +149,13 @@ def is_packed(path: Path) -> bool:
         return file.read(2) == _GZIP_MAGIC
 
 
+def _is_sparse(path: Path) -> bool:
+    """Whether a file has a hole before its last MiB. A tiny archive can unpack to such a file of any size."""
+    with suppress(OSError), path.open("rb", buffering=0) as file:
+        return file.seek(0, os.SEEK_HOLE) + _CHUNK < file.seek(0, os.SEEK_END)
+    return False
+
+
 class _BoundedReader(io.RawIOBase):
     """Reads a plain or gzip file within this module's limits. Damaged data is an `OSError`, like a disk error."""
 
@@ -190,8 +199,6 @@ class _BoundedReader(io.RawIOBase):
         self._line_bytes = self._line_bytes + len(chunk) if line_end < 0 else len(chunk) - line_end - 1
         if self._line_bytes > self._line_bytes_max:
             raise HistoryError(f"{self._path}: a line is longer than the limit of {self._line_bytes_max >> 20:,} MiB.")
-        if line_end < 0 and chunk.count(0) == _CHUNK:
-            raise HistoryError(f"{self._path}: it has {_CHUNK >> 20} MiB of null bytes in a row; wanted a history.")
         if end > self._bytes_max:
             raise HistoryError(
                 f"{self._path}: it decompresses to more than the limit of {EXPANSION_MAX} times its size."

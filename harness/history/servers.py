@@ -152,7 +152,7 @@ def parse_servers(content: bytes) -> Servers | None:
     """Parse `servers.json`. Returns None if it is empty or damaged."""
     try:
         return msgspec.json.decode(content, type=Servers)
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         return None
 
 

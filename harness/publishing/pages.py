@@ -251,5 +251,5 @@ def _parse_json_object(content: bytes) -> dict[str, Any]:
     """Parse a JSON object; {} for anything else."""
     try:
         return dict(msgspec.json.decode(content))
-    except (TypeError, ValueError, msgspec.MsgspecError):
+    except (TypeError, ValueError, msgspec.MsgspecError, RecursionError):
         return {}

@@ -166,7 +166,7 @@ def read_origin(log: Path) -> Origin | None:
                 origin = Origin(clock_ns=int(event["clock_ns"]), wall_ns=wall_ns)
             elif origin is not None and event.get("name") == "tear down":
                 return replace(origin, collected_ns=wall_ns - origin.wall_ns)
-        except (msgspec.MsgspecError, KeyError, TypeError, ValueError):
+        except (msgspec.MsgspecError, KeyError, TypeError, ValueError, RecursionError):
             continue
     return origin
 

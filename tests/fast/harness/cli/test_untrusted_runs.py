@@ -67,7 +67,7 @@ def test_a_forged_verdict_is_rejected(run, capsys, fields, error):
 def test_huge_files_are_rejected(run, capsys):
     os.truncate(run.write("history.jsonl", WRITE), 10 << 20)
     assert main(["check", str(run.path)]) == 254
-    assert "null bytes in a row" in capsys.readouterr().err
+    assert "sparse file" in capsys.readouterr().err
     os.truncate(run.file("verdict.json"), 129 << 20)
     assert main(["show", str(run.path)]) == 254
     assert "limit of 128 MiB" in capsys.readouterr().err
