@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base import system_files
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.history import History
@@ -36,7 +37,7 @@ def read_result(run: Run) -> Result:
     Raises:
         UsageError: The verdict or the plan is missing or broken, or the verdict was made for another plan.
     """
-    from splitbrain.harness.runs.repeat_command import repeat_command
+    from splitbrain.harness.runs.repeat_command import FROM_FILE, repeat_command
 
     result = run.result()
     plan = run.plan()
@@ -47,7 +48,9 @@ def read_result(run: Run) -> Result:
                 f"{run.path}: verdict.json belongs to another run: it differs from plan.json in {name!r}."
                 " `splitbrain check` writes a new one."
             )
-    return msgspec.structs.replace(result, repeat=result.repeat and repeat_command(plan))
+    # A Python file on a command line is executed. One in a stored plan is not.
+    command = FROM_FILE if system_files.find_refusal(plan.system) else repeat_command(plan)
+    return msgspec.structs.replace(result, repeat=result.repeat and command)
 
 
 def render_run(run: Run, result: Result) -> tuple[Story, bytes]:

@@ -8,7 +8,6 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
@@ -30,8 +29,8 @@ def repeat_command(plan: Plan) -> str:
     is_printable = all(str(value).isprintable() for value in plan.options.values())
     if plan.faults is not None or plan.operations is not None or plan.list_own_faults() or not is_printable:
         return FROM_FILE
-    if plan.system.startswith("-") or system_files.find_refusal(plan.system):
-        return FROM_FILE  # on a command line, the name from a stranger's plan would count as the user's consent
+    if plan.system.startswith("-"):
+        return FROM_FILE  # on a command line, the name from a stranger's plan would be an option, such as --plugin
     if _has_ignored_options(plan):
         return FROM_FILE  # as flags they would cause warnings, and without them the plan has another digest
     plan = plan.masked()
