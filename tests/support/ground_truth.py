@@ -170,6 +170,7 @@ def restamp_as_on_docker(run: Path, truth: Truth) -> None:
     verdict = json.loads((run / "verdict.json").read_text())
     verdict["plan"]["on"] = "docker"
     (run / "verdict.json").write_text(json.dumps(verdict))
+    (run / "plan.json").write_text(json.dumps(verdict["plan"]))
     (run / "story.json").unlink()
     show(run, "files")
 

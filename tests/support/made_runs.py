@@ -239,7 +239,7 @@ def result_of(
 def write_run(folder: Path, history: History, result: Result) -> Run:
     """A run directory with plan, history and verdict, as a run leaves it."""
     run = Run(folder)
-    run.write("plan.json", Plan(seed=8842).to_json())
+    run.write("plan.json", msgspec.json.encode(result.plan))
     lines = [msgspec.json.encode(history.header), *(msgspec.json.encode(op) for op in history.events)]
     run.write("history.jsonl", b"\n".join(lines) + b"\n")
     run.write("verdict.json", result.to_json())

@@ -26,7 +26,7 @@ faults = [
 
 @pytest.fixture
 def finding(tmp_path, monkeypatch, capsys):
-    as_real = SimpleNamespace(is_simulated=False)
+    as_real = SimpleNamespace(is_simulated=False, attaches=True)
     monkeypatch.setattr("splitbrain.harness.campaigns.reduction.environment_traits", lambda _on: as_real)
     monkeypatch.setenv("SPLITBRAIN_STORE", str(tmp_path / "store"))
     (tmp_path / "plan.toml").write_text(PLAN)
