@@ -52,8 +52,10 @@ class CaseResult(Generic[Facts]):
         run_id: The name of that directory.
         files: Its content, on the way to the store.
         run: The directory, once it is in the store.
+        record: Its record, once it is in the store; None if it has none of its own.
         printed: The end of what the worker printed meanwhile.
         leftovers: The changes to the user's system that the worker could not undo, as in `shutdown.leftovers`.
+        store_failure: As `KeptRun.failure`.
     """
 
     outcome: Outcome
@@ -67,8 +69,10 @@ class CaseResult(Generic[Facts]):
     run_id: str = ""
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     run: Run | None = None
+    record: Record | None = None
     printed: str = ""
     leftovers: dict[object, str] = field(default_factory=dict)
+    store_failure: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -167,6 +171,7 @@ class WorkerContext:
         """Write the reports of a run that is worth keeping, and return the result of its case."""
         if self.cut_off_by and finished.result.outcome != "violation":
             is_worth_keeping = False
+        store_failure = ""
         if is_worth_keeping:
             is_simulated_violation = finished.result.outcome == "violation" and finished.test.environment.is_simulated
             if is_simulated_violation and finished.recording is None:  # the page of a violation shows the messages
@@ -174,7 +179,7 @@ class WorkerContext:
                     finished = replace(finished, recording=self.repeat(finished, "messages").recording)
             self.watchdog.on_phase("report")
             store = self.run.path.parents[1]  # <store>/<system>-<workload>/<run>
-            keep(finished, store, index=False)
+            store_failure = keep(finished, store, index=False).failure
         return CaseResult(
             outcome=finished.result.outcome,
             reason=finished.result.reason,
@@ -183,6 +188,7 @@ class WorkerContext:
             is_surprising=finished.result.outcome == "violation",
             is_interrupted=finished.result.interrupted,
             is_worth_keeping=is_worth_keeping,
+            store_failure=store_failure,
         )
 
 

@@ -21,7 +21,7 @@ import msgspec
 
 from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import SplitbrainError, StoreError
+from splitbrain.harness.base.errors import SplitbrainError, StoreError, UsageError
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.executors import open_workers
@@ -32,7 +32,7 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import read_plan
 from splitbrain.harness.publishing.keep import begin_run, keep, write_reports
-from splitbrain.harness.publishing.stories import build_run_story, list_finished
+from splitbrain.harness.publishing.stories import build_run_story, list_finished, read_result
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
@@ -116,7 +116,7 @@ def reduce_finding(
         StoreError: The reduced run cannot be written.
     """
     refuse_scenario(run)
-    result = run.result()
+    result = read_result(run)
     wanted = choose_anomalies(result, anomaly)
     if not environment_traits(plan.on).is_simulated:
         campaign = _TrialCampaign(run, plan, wanted, base_image, report)
@@ -142,7 +142,11 @@ def _read_exact_plan(run: Run, plan: Plan) -> Plan:
         return plan
     exact = read_plan(run.file("exact.json"))
     # The run may be a stranger's, and only `plan` has been checked.
-    return msgspec.structs.replace(exact, system=plan.system, on=plan.on, options=plan.options)
+    if environment_traits(plan.on).attaches and not set(exact.nemesis) <= set(plan.nemesis):
+        raise UsageError(f"{run.path}: exact.json has fault types that plan.json does not have.")
+    return msgspec.structs.replace(
+        exact, system=plan.system, on=plan.on, options=plan.options, own_faults=plan.own_faults
+    )
 
 
 def _build_tried(sentences: tuple[str, ...], faults: Sequence[str]) -> ExperimentResults:
@@ -156,7 +160,7 @@ def _annotate(run: Run, tried: ExperimentResults) -> ReducedFinding:
     """Store what was tried with a run, and write its reports again."""
     tried = msgspec.structs.replace(tried, instruments=read_experiments(run).instruments)
     run.write(EXPERIMENTS_FILE, msgspec.json.encode(tried))
-    result = run.result()
+    result = read_result(run)
     return ReducedFinding(run=run, result=result, story=write_reports(run, result))
 
 

@@ -10,7 +10,7 @@ from typing import Final
 from splitbrain.harness.archive import index, pruning
 from splitbrain.harness.archive.marks import KNOWN, KnownFinding, add_mark, read_marks
 from splitbrain.harness.archive.pruning import Retention
-from splitbrain.harness.archive.store import Run
+from splitbrain.harness.archive.store import Run, reject_planted_link
 from splitbrain.harness.archive.triage import Triage, triage
 from splitbrain.harness.base.errors import SplitbrainError, StoreError, UsageError, suggest_name
 
@@ -55,12 +55,12 @@ def find_summary(store: Path) -> str:
     return page if (store / page).is_file() else ""
 
 
-def refresh(store: Path, *, after_batch: bool = False) -> None:
+def refresh(store: Path, known: Path | None = None, *, after_batch: bool = False) -> None:
     """Write the page after a batch. After a single run, do so only if the store is small. Errors become warnings."""
     try:
         index_file = store / index.INDEX
         if index_file.exists() and (after_batch or index_file.stat().st_size <= QUICK_INDEX_BYTES):
-            write_overview(store)
+            write_overview(store, known)
     except (OSError, SplitbrainError) as error:
         sys.stderr.write(f"The page of all runs was not written. {error}\n")
 
@@ -100,5 +100,6 @@ def mark_known(store: Path, known: Path, finding_id: str, reason: str, link: str
     mark = KnownFinding(
         configuration=finding.configuration.key, fault=finding.fault, anomaly=finding.anomaly, reason=reason, link=link
     )
+    reject_planted_link(known)
     add_mark(known, mark)
     return mark

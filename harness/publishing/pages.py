@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import platform
+import re
 import shlex
 import sys
 from collections.abc import Iterator, Sequence
@@ -18,6 +19,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import commands, plugin_files
 from splitbrain.harness.base.errors import InfrastructureError, StoreError
+from splitbrain.harness.base.output import warn
 from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.history import History
 from splitbrain.harness.history.files import digest_of
@@ -37,6 +39,8 @@ if TYPE_CHECKING:
     from splitbrain.reports.story import Story
     from splitbrain.reports.story.stored import RunContents
 
+GIT: Final = ("git", "-c", "core.fsmonitor=", "-c", "core.hooksPath=/dev/null")
+"""Git without the hooks that a repository configures."""
 LEVELS_ROWS_MAX: Final = 20_000
 LEVELS_BUDGET_S: Final = 5.0
 """The time for judging all weaker levels together."""
@@ -80,7 +84,11 @@ def _read_messages(run: Run, stored: RunContents, about_ns: int) -> list[Network
     content = run.read_optional(FILE)
     if stored.origin is None or not content:
         return []
-    return decode_messages(content, stored.origin.clock_ns, about_ns)
+    try:
+        return decode_messages(content, stored.origin.clock_ns, about_ns)
+    except ValueError as error:
+        warn(f"{run.path / FILE} is ignored: {error}.")
+        return []
 
 
 def write_history_page(
@@ -192,9 +200,12 @@ def _describe_commit(file: Path) -> str:
     """Return "commit abc123" for a file that git tracks, else ""."""
     folder = file.parent
     try:
-        commands.check(["git", "ls-files", "--error-unmatch", file.name], folder=folder)
+        commands.check([*GIT, "ls-files", "--error-unmatch", file.name], folder=folder)
+        settings = commands.check([*GIT, "config", "--list", "--name-only", "--show-scope"], folder=folder)
+        if re.search(r"^(local|worktree)\s+filter\.", settings, re.MULTILINE):  # --dirty would run these commands
+            return ""
         description = commands.check(
-            ["git", "describe", "--always", "--dirty", "--exclude=*", "--abbrev=12"], folder=folder
+            [*GIT, "describe", "--always", "--dirty", "--exclude=*", "--abbrev=12"], folder=folder
         )
     except InfrastructureError:
         return ""
@@ -240,5 +251,5 @@ def _parse_json_object(content: bytes) -> dict[str, Any]:
     """Parse a JSON object; {} for anything else."""
     try:
         return dict(msgspec.json.decode(content))
-    except (TypeError, ValueError, msgspec.MsgspecError):
+    except (TypeError, ValueError, msgspec.MsgspecError, RecursionError):
         return {}
