@@ -77,6 +77,9 @@ class Environment:
         """
         return ()
 
+    def register_secrets(self, options: Mapping[str, Any]) -> None:
+        """Register the credentials that the user's servers hold, and so may log, with `base/redaction.py`."""
+
     def check_options(self, system: System, options: Mapping[str, Any]) -> None:
         """Raise `PlanError` if the system cannot run with these options, on whichever machine."""
 

@@ -105,6 +105,7 @@ class System:
         keeps_runs_apart: Whether its clients work under a new name in each run, so that their keys need no prefix.
         ports: Port numbers by name. "client" is required; "peer" is what the fault `port` cuts if there is one.
         internal_ports: The names of the ports that only nodes connect to. No tunnel or proxy forwards them.
+        extra_ports: Ports without a name that this machine connects to. A tunnel forwards them under their own numbers.
         programs: The names of the programs that each node runs, in the order in which they start.
         executables: What must be installed for local and ssh: names on PATH, or absolute paths, which may be globs.
         search_path: Folders that local and ssh search before PATH. They may be globs, and `{version}` is filled in.
@@ -156,6 +157,7 @@ class System:
     keeps_runs_apart: bool = False
     ports: Mapping[str, int] = MappingProxyType({"client": 7000})
     internal_ports: Sequence[str] = ("peer",)
+    extra_ports: Sequence[int] = ()
     programs: Sequence[str] = (SERVER,)
     executables: Sequence[str] = ()
     search_path: Sequence[str] = ()

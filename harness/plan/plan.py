@@ -190,10 +190,13 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         """Return `own_faults`; {} if it is unset."""
         return {} if self.own_faults is msgspec.UNSET else self.own_faults
 
+    def list_fault_commands(self) -> list[str]:
+        """Return the commands of all its own faults."""
+        return [command for own in self.list_own_faults().values() for command in own.list_commands().values()]
+
     def find_fault_passwords(self) -> list[str]:
-        """Return the passwords in the commands of `own_faults`."""
-        commands = [command for own in self.list_own_faults().values() for command in own.list_commands().values()]
-        return [password for command in commands for password in passwords.find_passwords(command)]
+        """Return the passwords in these commands."""
+        return [password for command in self.list_fault_commands() for password in passwords.find_passwords(command)]
 
     def node_names(self) -> tuple[str, ...]:
         """Return n1, n2, ..."""

@@ -43,6 +43,8 @@ from splitbrain.harness.products.placeholders import (
 )
 
 Addresses = Mapping[str, tuple[str, int]]
+HOST_AND_NUMBER: Final = re.compile(r"\{host\}(?::| +(?:-[pP] *|--port[ =])?)(\d{2,5})\b")
+"""A port that a command gives as a number, as in `{host}:8008` or `-h {host} -p 26379`."""
 DEFAULT_PORT: Final = 7000
 PORT_MAX: Final = 65535
 LEADER_COMMAND_S: Final = 3.0
@@ -186,9 +188,9 @@ class OwnServer(System):
         system = copy.copy(self)
         system.settings = settings
         system.ports = ports
-        system._fault_commands = [
-            text for own in plan.list_own_faults().values() for text in own.list_commands().values()
-        ]
+        system._fault_commands = plan.list_fault_commands()
+        local_commands = [settings[f"{name}_command"] for name in ("leader", "init", "ready")] + system._fault_commands
+        system.extra_ports = [int(port) for port in HOST_AND_NUMBER.findall(" ".join(local_commands))]
         system.has_shards = bool(settings["leader_command"])  # the answers will show
         system.only_leader_answers = bool(settings["only_leader_answers"])
         # Outside a container, a server that is not given our folder may have one of its own.

@@ -39,7 +39,6 @@ from splitbrain.harness.runs.early_stop import watch_for_violation
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.own_faults import declare_own_faults
-from splitbrain.harness.runs.plan_secrets import register_secrets
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly, limit_processor_time
 from splitbrain.harness.runs.promises import judges_sessions
 from splitbrain.harness.runs.read_back import read_and_judge, result_of_failure
@@ -80,7 +79,6 @@ def execute(
     """
     folder.mkdir(parents=True, exist_ok=True)
     run = Run(folder)
-    _register_secrets(test)
     declare_own_faults(test.plan)  # another plan of this process may use the same names
     if test.plan.nemesis:
         run.write(FAULTS_FILE, encode_facts(list_facts(test.plan)))
@@ -144,7 +142,6 @@ def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record
 
 def judge_remains(test: Test, run: Run, reason: str, observers: Sequence[Observer] = ()) -> FinishedRun:
     """Judge the history of a run whose process died for this reason. A violation stands; otherwise the run failed."""
-    _register_secrets(test)
     failure = Failure("infrastructure", redaction.redact(reason))
     return _judge(test, run, failure, observers)
 
@@ -155,15 +152,6 @@ def scratch_folder(*, in_memory: bool = True) -> AbstractContextManager[Path]:
     if in_memory and os.access(shared_memory, os.W_OK) and not os.environ.get("TMPDIR"):
         return temporary_folder(shared_memory)
     return temporary_folder()
-
-
-def _register_secrets(test: Test) -> None:
-    """Drivers, client programs, servers and the commands of faults inherit this process's variables."""
-    register_secrets(test.plan)
-    if not test.environment.is_simulated:
-        redaction.add_environment(os.environ)
-        public_values = [test.plan.system, *test.plan.masked().options.values(), *test.system.events.values()]
-        redaction.mark_public(" ".join(map(str, public_values)))
 
 
 def _run_controller(controller: Controller, processor_limit_s: float | None) -> Failure | None:

@@ -1,4 +1,4 @@
-"""Registers the secrets that enter through a plan, so that `base/redaction.py` removes them."""
+"""Registers the secrets that enter through a plan or its environment, so that `base/redaction.py` removes them."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ import re
 from typing import Final
 
 from splitbrain.harness.base import redaction
+from splitbrain.harness.interfaces.environment_kind import Environment
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products import http_requests
 
@@ -19,10 +21,17 @@ def register_secrets(plan: Plan) -> None:
     for name, values in plan.find_passwords().items():
         for value in values:
             redaction.add(value, name)
-    commands = [command for own in plan.list_own_faults().values() for command in own.list_commands().values()]
-    for text in [*plan.options.values(), *commands]:
+    for text in [*plan.options.values(), *plan.list_fault_commands()]:
         if isinstance(text, str):
             redaction.add_text(text)
     for option in http_requests.OPTIONS:
         for match in LABELLED_VARIABLE.finditer(str(plan.options.get(option.name, ""))):
             redaction.add(os.environ.get(match["name"], ""), match["label"] or match["name"])
+
+
+def register_ambient_secrets(plan: Plan, system: System, environment: Environment) -> None:
+    """Register the target's credentials, and those in our own variables, which drivers and commands inherit."""
+    redaction.add_environment(os.environ)
+    environment.register_secrets(plan.options)
+    public_values = [plan.system, *plan.masked().options.values(), *system.events.values()]
+    redaction.mark_public(" ".join(map(str, public_values)))

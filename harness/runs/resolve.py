@@ -66,7 +66,7 @@ from splitbrain.harness.runs.default_faults import (
     with_default_faults,
 )
 from splitbrain.harness.runs.own_faults import check_own_faults, declare_own_faults
-from splitbrain.harness.runs.plan_secrets import register_secrets
+from splitbrain.harness.runs.plan_secrets import register_ambient_secrets, register_secrets
 from splitbrain.harness.runs.upgrade import check_upgrade
 
 if TYPE_CHECKING:
@@ -199,6 +199,8 @@ def resolve(
     except (PlanError, InfrastructureError) as error:
         error.args = (f"{error}{_suggest_options(test)}",)
         raise
+    if not test.environment.is_simulated:
+        register_ambient_secrets(test.plan, test.system, environment)
     return test
 
 

@@ -204,31 +204,30 @@ class RedisByUrl(UrlClients, sb.KeyValue):
         return store(self, node, replicas=options[WAIT_REPLICAS.name], deadline_s=deadline_s)
 
     def remove(self, cluster: sb.Members) -> None:
-        if not self.used_keys:  # the run that knew them was killed
-            self.announced = _ask_for_announced_addresses(cluster)
-            self.used_keys = _scan_own_keys(cluster, is_sharded=bool(self.announced))
-        with closing(self.connect(cluster.nodes[0], {WAIT_REPLICAS.name: 0}, CALL_S)) as store:
-            for key in list(self.used_keys):
-                store.delete(key)
+        """Several nodes may be primaries, even without cluster mode."""
+        for node in [*cluster.nodes, *_list_unnamed_shards(cluster)]:
+            with dial(node, "client", CALL_S) as server:
+                if not _is_primary(server):
+                    continue
+                keys = [f"{cluster.name}:{key}" for key in list(self.used_keys)]
+                deletions = server.pipeline(transaction=False)
+                for key in keys or server.scan_iter(match=f"{cluster.name}:*", count=10_000):  # after a killed run
+                    deletions.delete(key)
+                for reply in deletions.execute(raise_on_error=False):
+                    if isinstance(reply, redis.RedisError) and find_error_code(reply) != "MOVED":
+                        raise reply
 
 
-def _scan_own_keys(cluster: sb.Members, *, is_sharded: bool) -> set[str]:
-    """Return the run's keys, without their prefix. In cluster mode, the URL need not name every shard."""
-    nodes = list(cluster.nodes)
-    if is_sharded:
-        with dial(nodes[0], "client", CALL_S) as server:
-            server.response_callbacks.clear()
-            primaries = {(host, port) for _, _, (host, port, *_), *_ in server.execute_command("CLUSTER", "SLOTS")}
-        named = _ask_for_announced_addresses(cluster)
-        for host, port in primaries:
-            if f"{host}:{port}" not in named:
-                nodes.append(Address(name=host, host=host, ports={"client": port}, members=cluster))
-    prefix = f"{cluster.name}:"
-    keys = set()
-    for node in nodes:
-        with dial(node, "client", CALL_S) as server:
-            keys |= {key.removeprefix(prefix) for key in server.scan_iter(match=f"{prefix}*", count=10_000)}
-    return keys
+def _list_unnamed_shards(cluster: sb.Members) -> list[sb.Node]:
+    """In cluster mode, return the primaries that are not among the run's nodes."""
+    named = _ask_for_announced_addresses(cluster)
+    if not named:
+        return []
+    with dial(cluster.nodes[0], "client", CALL_S) as server:
+        server.response_callbacks.clear()
+        primaries = {(host, port) for _, _, (host, port, *_), *_ in server.execute_command("CLUSTER", "SLOTS")}
+    unnamed = [(host, port) for host, port in primaries if f"{host}:{port}" not in named]
+    return [Address(name=host, host=host, ports={"client": port}, members=cluster) for host, port in unnamed]
 
 
 def _ask_for_announced_addresses(cluster: sb.Members) -> dict[str, str]:

@@ -447,7 +447,7 @@ class ComposeCluster(Cluster):
             member.host = host
             member.ports = {name: numbers.get(port, 0) for name, port in member.ports.items()}
             self.aliases = {**self.aliases, node: [*self.aliases[node], containers[node].address]}
-            containers[node].forwarding = Forwarding(host=host, ports=forwarded)
+            containers[node].forwarding = Forwarding(host=host, ports=forwarded).with_same_numbers(system.extra_ports)
         await asyncio.gather(*(self.threads.run(container.open_tunnel) for container in containers.values()))
 
     def address(self, node: str) -> tuple[str, int]:

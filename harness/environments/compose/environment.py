@@ -112,6 +112,14 @@ class ComposeEnvironment(Environment):
             projects = {entry["Labels"][f"{LABEL}.project"] for entry in _list_project(client, options)}
         return [f"the Compose project {project} of {_find_file(options).resolve()}" for project in projects]
 
+    def register_secrets(self, options: Mapping[str, Any]) -> None:
+        """This covers every service: a node may log the credentials of one that is not a node."""
+        with connect() as client:
+            configs = [client.api.inspect_container(entry["Id"])["Config"] for entry in _list_project(client, options)]
+        for config in configs:
+            redaction.add_environment(dict(text.split("=", 1) for text in config["Env"] or () if "=" in text))
+            redaction.add_text(" ".join([*(config["Entrypoint"] or ()), *(config["Cmd"] or ())]))
+
     def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
         """Raises `PlanError` if the options name a service that the project does not have."""
         selection = ServiceSelection.parse(options)
@@ -144,7 +152,6 @@ class ComposeEnvironment(Environment):
             lock = reservations.enter_context(_find_file(options).open("rb"))
             await _wait_for_lock(lock)
             entries = _claim_containers(client, nodes, options)
-            _register_secrets(client, options)
             names = {node: entry["Names"][0].lstrip("/") for node, entry in entries.items()}
             self.tell(", ".join(f"{node} is {name}" for node, name in names.items()), "")
             selection = ServiceSelection.parse(options)
@@ -184,15 +191,6 @@ async def _wait_for_lock(file: BinaryIO) -> None:
             return  # some network file systems have no locks
         else:
             return
-
-
-def _register_secrets(client: DockerClient, options: Mapping[str, Any]) -> None:
-    """Register the credentials of every service. A node may log those of a service that is not a node."""
-    for entry in _list_project(client, options):
-        config = client.api.inspect_container(entry["Id"])["Config"]
-        redaction.add_environment(dict(variable.split("=", 1) for variable in config["Env"] or () if "=" in variable))
-        words = [*(config["Entrypoint"] or ()), *(config["Cmd"] or ())]
-        redaction.add_text(" ".join(words))
 
 
 def _claim_containers(client: DockerClient, nodes: Sequence[str], options: Mapping[str, Any]) -> dict[str, Entry]:

@@ -88,13 +88,14 @@ class NodeAccess:
         self._opened = ExitStack()
 
     async def open(
-        self, containers: Sequence[NodeContainer], ports: Mapping[str, int], needed: Set[str]
+        self, containers: Sequence[NodeContainer], ports: Mapping[str, int], needed: Set[str], extra: Sequence[int] = ()
     ) -> dict[str, Endpoint]:
         """Make the nodes reachable, and return where each one is.
 
         Args:
             ports: The product's usual port numbers by name.
             needed: The names of those that a tunnel forwards, besides SSH.
+            extra: As `System.extra_ports`.
         """
         first = containers[0]
         addresses = {container.node: container.address for container in containers}
@@ -109,7 +110,7 @@ class NodeAccess:
                 ports={name: numbers[port] for name, port in ports.items()},
                 ssh_port=loopback.reserve_port(self._opened, host),
             )
-        open_one = partial(self._open_tunnel_to, endpoints=endpoints, addresses=addresses, needed=needed)
+        open_one = partial(self._open_tunnel_to, endpoints=endpoints, addresses=addresses, needed=needed, extra=extra)
         await asyncio.gather(*(self._threads.run(open_one, container) for container in containers))
         return endpoints
 
@@ -130,6 +131,7 @@ class NodeAccess:
         endpoints: Mapping[str, Endpoint],
         addresses: Mapping[str, str],
         needed: Set[str],
+        extra: Sequence[int],
     ) -> None:
         node = container.node
         command = loopback.format_set_up(node, endpoints, addresses)
@@ -139,5 +141,7 @@ class NodeAccess:
         endpoint = endpoints[node]
         ports = {port: port for name, port in endpoint.ports.items() if name in needed}
         forwarding = Forwarding(host=endpoint.host, ports={SSH_PORT: endpoint.ssh_port} | ports)
-        tunnel = open_tunnel(self._client, node, container.container, endpoint.host, forwarding)
+        tunnel = open_tunnel(
+            self._client, node, container.container, endpoint.host, forwarding.with_same_numbers(extra)
+        )
         self.tunnels[node] = self._opened.enter_context(tunnel)

@@ -101,7 +101,7 @@ class Provision:
             disks = await self._make_disks(nodes)
         containers = await self._create_nodes(nodes, node_image, disks)
         self._endpoints = await self._node_access.open(
-            containers, product.ports, product.list_needed_ports(is_called=True)
+            containers, product.ports, product.list_needed_ports(is_called=True), product.extra_ports
         )
         control = self._connect(containers, str(own_options.get("control", "ssh")))
         self._control = control

@@ -20,7 +20,7 @@ import json
 import socket
 import struct
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -31,6 +31,7 @@ from docker import DockerClient
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker import relay
 from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, TIMEOUT_S, format_error
+from splitbrain.harness.environments.docker.loopback import SHARED_HOST
 from splitbrain.harness.environments.docker.node_image import PYTHON
 from splitbrain.harness.environments.docker.relay import FrameKind, Relay
 from splitbrain.harness.environments.docker.remotes import start_exec
@@ -53,6 +54,12 @@ class Forwarding:
 
     host: str
     ports: Mapping[int, int]
+
+    def with_same_numbers(self, ports: Iterable[int]) -> Forwarding:
+        """Also forward these ports, under their own numbers. That is impossible if all nodes share one address."""
+        if self.host == SHARED_HOST:
+            return self
+        return Forwarding(self.host, {**{port: port for port in ports}, **self.ports})
 
 
 @contextmanager

@@ -8,7 +8,6 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.base.passwords import mask
 from splitbrain.harness.base.redaction import redact
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.execute import _register_secrets
 from splitbrain.harness.runs.resolve import resolve
 
 
@@ -97,7 +96,7 @@ def test_an_unusual_password_is_masked(command: str, password: str) -> None:
 
 def test_a_log_loses_a_password_that_is_also_a_bare_argument_but_not_a_name() -> None:
     options = {"server": "db --password hunter2", "client": "ask hunter2 db://orders:orders@h"}
-    _register_secrets(resolve({"nemesis": (), "options": options}))
+    resolve({"nemesis": (), "options": options})
     assert redact("orders got hunter2 for orders:orders@h") == "orders got *** for orders:***@h"
 
 
@@ -134,5 +133,5 @@ def test_a_log_loses_the_passwords_in_variables(monkeypatch: pytest.MonkeyPatch)
     for name, value in {"A": "hunter2", "MY_TOKEN": "hunter3", "MODE": "fast1"}.items():
         monkeypatch.setenv(name, value)
     options = {"server": "db $MY_TOKEN $MODE", "client": "ask db://app:${A}@h"}
-    _register_secrets(resolve({"nemesis": (), "options": options}))
+    resolve({"nemesis": (), "options": options})
     assert redact("hunter2 hunter3 fast1") == "*** *** fast1"

@@ -25,3 +25,9 @@ def test_a_custom_system_needs_the_ports_that_commands_on_this_machine_name(comm
     system = resolve({"options": options, "nemesis": []}).system
     assert system.list_needed_ports(is_called=True) == called
     assert system.list_needed_ports(is_called=False) == uncalled
+
+
+def test_a_port_that_a_command_gives_as_a_number_is_forwarded():
+    commands = {"leader_command": "curl {host}:8008/primary", "ready_command": "redis-cli -h {host} -p 26379 ping"}
+    options = {"server": "db {port} {host}:9000", "client": "redis://{host}", **commands}
+    assert resolve({"options": options, "nemesis": []}).system.extra_ports == [8008, 26379]
