@@ -17,8 +17,10 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import hashlib
 import os
 import pwd
+import re
 import secrets
 import stat
 import tempfile
@@ -31,7 +33,7 @@ from typing import IO, Final
 import msgspec
 from msgspec.structs import replace
 
-from splitbrain.harness.base import redaction, shutdown
+from splitbrain.harness.base import output, passwords, redaction, shutdown
 from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError, UndoError
 
 UNDO_FUNCTIONS: Final = {
@@ -39,7 +41,7 @@ UNDO_FUNCTIONS: Final = {
     "stopped container": "splitbrain.harness.environments.compose.undo:start_container",
     "fault": "splitbrain.harness.runs.own_faults:lift_fault",
     "firewall rules": "splitbrain.harness.environments.compose.undo:remove_rules",
-    "test data": "splitbrain.harness.products.client_urls:remove_test_data",
+    "test data": "splitbrain.harness.runs.leftover_data:remove_test_data",
     "link": "splitbrain.harness.base.host_resources:remove_link",
     "namespace": "splitbrain.harness.base.host_resources:remove_namespace",
     "folder": "splitbrain.harness.base.host_resources:remove_folder",
@@ -66,7 +68,8 @@ class LedgerEntry(msgspec.Struct, frozen=True, omit_defaults=True):
         remedy: How to undo the change by hand; "" if it is not in the user's system.
         details: Arguments of the undo function.
         commands: More arguments: the user's commands and URLs. The file has them without their credentials.
-        lacks_credentials: Whether any were removed, so that the undo cannot work.
+        variables: From `fingerprint_variables`. With other values, the undo might act on another system.
+        lacks_credentials: Whether any were removed from `commands`, so that the undo cannot work.
         targets: As in `Ledger`, which sets it.
     """
 
@@ -75,6 +78,7 @@ class LedgerEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     remedy: str = ""
     details: dict[str, str] = {}
     commands: dict[str, str] = {}
+    variables: dict[str, str] = {}
     lacks_credentials: bool = False
     targets: tuple[str, ...] = ()
 
@@ -89,7 +93,7 @@ class Change:
 
     def __init__(self, entry: LedgerEntry, file: IO[bytes], offset: int) -> None:
         self.entry = entry
-        self.run_id = Path(file.name).name.rpartition("-")[0]
+        self.run_id = _parse_run_id(Path(file.name))
         self.is_undone = False
         self.failure = ""
         self._file = file
@@ -116,6 +120,9 @@ class Change:
             try:
                 if self.entry.lacks_credentials:
                     raise InfrastructureError("that needs credentials, which are not stored.")
+                for name, fingerprint in self.entry.variables.items():
+                    if _fingerprint(name) != fingerprint:
+                        raise InfrastructureError(f"the variable ${name} is not as it was during the run.")
                 was_in_effect: bool = resolve_name(UNDO_FUNCTIONS[self.entry.kind])(self.entry)
             except (SplitbrainError, OSError) as error:
                 self.mark_failed(str(error))
@@ -259,6 +266,20 @@ def temporary_folder(where: Path | None = None) -> Iterator[Path]:
         yield ledger.make_folder(where)
 
 
+def fingerprint_variables(text: str, implicit: Iterable[str]) -> dict[str, str]:
+    """Return a fingerprint of each environment variable that a command or a URL names, and of the `implicit` ones."""
+    names = {*re.findall(r"\$\{?([A-Za-z]\w*)", redaction.redact_command(text)), *implicit} - {"PATH", "PWD", "OLDPWD"}
+    return {name: _fingerprint(name) for name in sorted(names)}
+
+
+def _fingerprint(name: str) -> str:
+    """Sixteen bits show a change, and cannot give a value away. A credential may be renewed, so it need only be set."""
+    value = os.environ.get(name, "")
+    if value and passwords.is_credential_name(name):
+        return "set"
+    return value and hashlib.sha256(os.fsencode(value)).hexdigest()[:4]
+
+
 def _without_credentials(entry: LedgerEntry) -> LedgerEntry:
     if not entry.commands:
         return entry
@@ -294,6 +315,16 @@ def list_leftovers() -> list[Change]:
         with _open_leftovers(path, includes_live=False) as changes:
             leftovers += changes
     return leftovers
+
+
+def list_live_runs() -> set[str]:
+    """Return the ids of the runs that hold a ledger now."""
+    live = set()
+    for path in _list_ledgers():
+        with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
+            if not _is_abandoned(file):
+                live.add(_parse_run_id(path))
+    return live - {NO_RUN}
 
 
 def undo_leftovers(
@@ -335,8 +366,19 @@ def undo_leftovers(
 
 def _list_ledgers() -> list[Path]:
     """Newest run first: its faults may keep the data of an older run from being removed."""
-    folders = filter(_is_private, _list_candidate_folders())
-    return [path for folder in folders for path in sorted(folder.glob("*.jsonl"), reverse=True)]
+    ledgers = []
+    for folder in _list_candidate_folders():
+        with contextlib.suppress(OSError):
+            paths = sorted(folder.glob("*.jsonl"), reverse=True)
+            if _is_private(folder):
+                ledgers += paths
+            elif paths:
+                output.warn(f"The undo logs in {folder} are ignored: it must be a directory of yours with mode 0700.")
+    return ledgers
+
+
+def _parse_run_id(path: Path) -> str:
+    return path.name.rpartition("-")[0]
 
 
 @contextlib.contextmanager

@@ -19,6 +19,8 @@ def clean_local(request: CleanupRequest) -> Iterable[str]:
         # The control runs of a hunt's round have its id as a prefix.
         return request.run_id in (None, change.run_id, change.run_id.rpartition("-")[0])
 
+    if not request.everything:
+        request.skipped.update(run_id for run_id in ledger.list_live_runs() if request.run_id in (None, run_id))
     changes = ledger.undo_leftovers(is_wanted, includes_live=request.everything, report_manual=request.report_manual)
     return map(str, changes)
 

@@ -442,6 +442,10 @@ class Cluster:
         """Whether the servers are the user's, so that every change must be recorded in `ledger`."""
         return self.ledger is not None and bool(self.ledger.targets)
 
+    def describe_location(self, node: str) -> Mapping[str, str]:
+        """Return what `cleanup` needs to find the node's current address; nothing if its address is permanent."""
+        return {}
+
     async def undo_faults(self) -> None:
         """If the cluster outlives the run, undo all that was done through its fault interfaces, without evidence."""
 

@@ -28,7 +28,7 @@ import msgspec
 from splitbrain.harness.base import passwords, redaction, registry, shutdown
 from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError, suggest_name
-from splitbrain.harness.base.ledger import Change, LedgerEntry, undo_leftovers
+from splitbrain.harness.base.ledger import Change, LedgerEntry, fingerprint_variables, undo_leftovers
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.interfaces.environment_kind import environment_traits
@@ -48,7 +48,7 @@ from splitbrain.harness.products.url_tls import (
 
 SCHEME: Final = re.compile(r"([A-Za-z][\w+.-]*)://")
 BEGINS_QUERY: Final = re.compile(r"\?[\w.-]+=")
-STRAY_PARAMETER: Final = re.compile(r"[?&;#][\w.-]+=")
+STRAY_PARAMETER: Final = re.compile(r"[?&;#][\w.-]+=|[/, ](?i:ssl|tls|cacert|cert|security)[\w.-]*=")
 """A parameter after the wrong separator. It would become part of the path, or of another value."""
 HOST_AND_PORT: Final = re.compile(
     r"(?:\[(?P<ipv6>[^\]]+)\]|(?P<host>\{host\}|(?:[\w.-]|\{node\})+))(?::(?P<port>\{port\}|\d{1,5}))?"
@@ -129,7 +129,7 @@ def parse_url(text: str) -> ClientUrl:
                 f" as in {scheme}://{{host}}:{{port}}."
             )
         hosts.append((match["ipv6"] or match["host"], match["port"] or ""))
-    if "?" in path or any(STRAY_PARAMETER.search(part) for part in [path, *query.split("&")]):
+    if "?" in path or any(STRAY_PARAMETER.search(part) for part in [f"/{path}", *query.split("&")]):
         raise PlanError("--client: write parameters as ?NAME=VALUE&NAME=VALUE. Percent-encode any other ? & ; #.")
     return ClientUrl(
         scheme=scheme.lower(),
@@ -174,6 +174,7 @@ class UrlClients(System):
     Attributes:
         tls_parameters: The TLS parameters that the URL may have, by name.
         known_parameters: Its other parameters; None if `check_login` leaves that to the driver.
+        target_variables: The environment variables from which the driver takes the database or the schema.
         tls_mode: The mode that the URL selects.
         tells_roles: Whether `status` works with the URL's login, so that the nodes can say whether they lead.
         url: The user's URL.
@@ -185,6 +186,7 @@ class UrlClients(System):
     has_shards = True  # the user's servers may be sharded
     tls_parameters: Mapping[str, TlsParameter] = {}
     known_parameters: Collection[str] | None = ()
+    target_variables: Collection[str] = ()
     tells_roles = False
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
@@ -321,12 +323,18 @@ class UrlClients(System):
     def _build_entry(self, cluster: Cluster) -> LedgerEntry:
         addresses = self._fill_in_url(cluster)
         hosts = ",".join(dict.fromkeys(format_address(*address) for address in addresses.values()))
+        locations = {
+            node: cluster.describe_location(node)
+            for node in addresses
+            if addresses[node][0] == cluster.address(node)[0]
+        }
         return LedgerEntry(
             kind=TEST_DATA,
             name=f"{self.data_name} in {self.url.scheme}://{hosts}/{self.url.path}".removesuffix("/"),
             remedy=f"drop the table, database, topic, bucket or key prefix {self.data_name}",
-            details={"name": self.data_name, "addresses": json.dumps(addresses)},
+            details={"name": self.data_name, "addresses": json.dumps(addresses), "locations": json.dumps(locations)},
             commands={"url": self._url_text},
+            variables=fingerprint_variables(self._url_text, self.target_variables),
         )
 
     async def end_run(self, *, removes: bool) -> None:
@@ -387,32 +395,16 @@ class UrlClients(System):
         return addresses
 
 
-def remove_test_data(entry: LedgerEntry) -> bool:
-    """The ledger's undo function for a run's table, topic or keys. Raises `SplitbrainError` if they may be left."""
-    redaction.add_text(entry.commands["url"])
-    clients = find_url_clients({CLIENT.name: entry.commands["url"]})
-    assert clients is not None
-    clients.data_name = entry.details["name"]
-
-    async def remove() -> None:
-        try:
-            await clients.remove_data(json.loads(entry.details["addresses"]), retries=True)
-        finally:
-            await clients.close_clients()
-
-    asyncio.run(remove())
-    return True
-
-
 def _remove_data_of_earlier_runs(own: LedgerEntry) -> None:
     """Remove what killed runs left under the same URL. Unlike `cleanup`, this run has credentials and addresses."""
     stored_url = redaction.redact_command(own.commands["url"])
 
     def is_wanted(change: Change) -> bool:
-        return change.entry.commands.get("url") == stored_url and change.affects(own.targets)
+        is_same_url = change.entry.commands.get("url") == stored_url and change.entry.variables == own.variables
+        return is_same_url and change.affects(own.targets)
 
     def amend(entry: LedgerEntry) -> LedgerEntry:
-        details = {**own.details, "name": entry.details["name"]}
+        details = {**own.details, "name": entry.details["name"], "locations": "{}"}
         return msgspec.structs.replace(entry, details=details, commands=own.commands, lacks_credentials=False)
 
     for change in undo_leftovers(is_wanted, amend=amend):

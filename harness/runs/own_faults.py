@@ -25,7 +25,7 @@ from typing import Final, get_args
 
 from splitbrain.harness.base import commands, registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, suggest_name
-from splitbrain.harness.base.ledger import Change, LedgerEntry
+from splitbrain.harness.base.ledger import Change, LedgerEntry, fingerprint_variables
 from splitbrain.harness.base.shell import ShellCommand
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
 from splitbrain.harness.faults.schedule.episodes import EPISODES
@@ -44,6 +44,8 @@ PROOF_POLL_S: Final = 0.2
 TIMEOUT_S_MAX: Final = 3600.0
 CANNOT_RUN: Final = (126, 127)
 """The exit statuses of a shell that cannot find or start a program."""
+TARGET_VARIABLES: Final = ("KUBECONFIG", "DOCKER_HOST", "DOCKER_CONTEXT", "COMPOSE_PROJECT_NAME", "AWS_PROFILE")
+"""Variables that choose the system on which common tools act, although no command names them."""
 SPARES_SERVERS: Final = ("cuts", "degrades", "pauses", "shifts clocks", "disturbs clients")
 """The effects under which no server may exit. Any other command may end one, which is then not the server's fault."""
 VERBS: Final = {
@@ -172,14 +174,16 @@ class CommandFault:
         ledger = self._context.cluster.ledger
         assert ledger is not None
         folder = str(Path.cwd())
-        variables = [name for name in re.findall(r"\$\{?(\w+)", f"{own.lift} {own.prove}") if name in os.environ]
-        details = {"folder": folder, "timeout_s": str(own.timeout_s), "variables": " ".join(variables)}
+        variables = fingerprint_variables(f"{own.lift}\n{own.prove}", TARGET_VARIABLES)
+        details = {"folder": folder, "timeout_s": str(own.timeout_s), "pid": str(os.getpid())}
         for lift in self._fill(own.lift, nodes):
             healed = [node for node in nodes if self._fill(own.lift, [node]) == [lift]]
             proofs = self._fill(own.prove, healed) if own.prove else []
             texts = {"lift": lift} | {f"prove {number}": proof for number, proof in enumerate(proofs)}
             remedy = f"cd {shlex.quote(folder)} && {lift}"
-            self._changes.append(ledger.add(LedgerEntry("fault", self._context.kind, remedy, details, texts)))
+            self._changes.append(
+                ledger.add(LedgerEntry("fault", self._context.kind, remedy, details, texts, variables))
+            )
 
 
 def lift_fault(entry: LedgerEntry) -> bool:
@@ -188,9 +192,9 @@ def lift_fault(entry: LedgerEntry) -> bool:
     Raises:
         InfrastructureError: The fault may still be in effect.
     """
-    for name in entry.details["variables"].split():
-        if name not in os.environ:  # the command would act on something else
-            raise InfrastructureError(f"`lift` needs the variable ${name}, which is not set.")
+    # In the run itself, a `prove` that cannot start is a mistake in the plan, which its report names. Elsewhere, it
+    # shows that a tool is missing, which `lift` may need too.
+    in_effect = (0,) if entry.details["pid"] == str(os.getpid()) else (0, *CANNOT_RUN)
     lift, *proofs = entry.commands.values()
     folder = entry.details["folder"]
     timeout_s = float(entry.details["timeout_s"])
@@ -200,7 +204,7 @@ def lift_fault(entry: LedgerEntry) -> bool:
         status, description = await _run(lift, deadline_s, folder, dies_with_us=False)
         if status != 0:
             raise InfrastructureError(f"`lift` {description}.")
-        if failure := await _await_proofs(proofs, deadline_s, lambda status: status != 0, folder):
+        if failure := await _await_proofs(proofs, deadline_s, lambda status: status not in in_effect, folder):
             raise InfrastructureError(f"`lift` succeeded, but after {timeout_s:g} s `prove` {failure}.")
 
     asyncio.run(run_commands())

@@ -32,6 +32,7 @@ class PostgresByUrl(SqlByUrl, PostgresClients):
 
     ports = {"client": 5432}
     known_parameters = tuple(option.keyword.decode() for option in pq.Conninfo.parse(b""))
+    target_variables = ("PGDATABASE", "PGUSER", "PGOPTIONS", "PGSERVICE", "PGHOSTADDR")
     tls_parameters = {
         "sslmode": TlsParameter(choices=dict.fromkeys(SSL_MODES, ANY_MODE)),
         "sslrootcert": TlsParameter(VERIFIED, choices={"system": {TlsMode.VERIFY_NAME}}, is_path=True),

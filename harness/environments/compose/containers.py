@@ -119,21 +119,22 @@ class UserContainer:
 
     def resume(self) -> None:
         """Resume it, if this run has paused it."""
-        for change in self._list_changes(undo.PAUSED):
-            if self.inspect()["State"]["Paused"]:
-                self._call_engine("unpause")
-            change.mark_undone()
+        self._undo(undo.PAUSED, "paused", "unpause")
 
     def stop(self, timeout_s: int | None) -> None:
         """Send SIGTERM, and SIGKILL after the timeout. With None, send only SIGKILL."""
         details = self.inspect()
         if not details["State"]["Running"]:
             return
+        if details["HostConfig"].get("AutoRemove"):
+            raise InfrastructureError(f"{self.node}: its container was started with --rm, so a stop cannot be undone.")
         self._ledger.add(undo.build_stop_entry(details, timeout_s or 0))
         if timeout_s is None:
             self._call_engine("kill")
         else:
             self._call_engine("stop", timeout=timeout_s)
+        if self.inspect()["State"]["StartedAt"] != details["State"]["StartedAt"]:
+            self.record_crash()  # its restart policy started it just before our signal
 
     def record_crash(self) -> None:
         """Record that it must be started again. It has exited by itself, probably because of our faults or load."""
@@ -143,15 +144,15 @@ class UserContainer:
 
     def start(self) -> None:
         """Start it, unless somebody else has stopped it."""
-        changes = self._list_changes(undo.STOPPED)
-        if changes:
-            self._call_engine("start")
-        for change in changes:
-            change.mark_undone()
+        self._undo(undo.STOPPED, "exited", "start")
 
-    def _list_changes(self, kind: str) -> list[Change]:
-        changes = self._ledger.list_changes([kind])
-        return [change for change in changes if change.entry.details["container"] == self.container]
+    def _undo(self, kind: str, status: str, action: str) -> None:
+        """Like `Change.undo`, but over this run's connection to the engine."""
+        for change in self._ledger.list_changes([kind]):
+            if change.entry.details["container"] == self.container:
+                if undo.has_reached(self._client, change.entry, status):
+                    self._call_engine(action)
+                change.mark_undone()
 
     def _call_engine(self, action: str, **arguments: Any) -> None:
         """Call the engine, as in `_call_engine("pause")`. A container that is already in that state is not an error.
@@ -452,6 +453,10 @@ class ComposeCluster(Cluster):
 
     def address(self, node: str) -> tuple[str, int]:
         return self._containers[node].host, self.members[node].ports["client"]
+
+    def describe_location(self, node: str) -> Mapping[str, str]:
+        container = self._containers[node]
+        return undo.build_location(container.container, "" if container.forwarding else container.network)
 
     def list_exits(self) -> list[ServerExit]:
         return self.watch.exits

@@ -64,10 +64,29 @@ def _identify(container: Inspection) -> dict[str, str]:
     return {"engine": find_engine()["base_url"], "container": container["Id"]}
 
 
+def build_location(container: str, network: str) -> dict[str, str]:
+    """Return the argument of `find_address`. `network` is "" if this machine has no route to the container."""
+    return {**_identify({"Id": container}), "network": network}
+
+
+def find_address(location: Mapping[str, str]) -> str:
+    """Return a container's current IP address. Its earlier one may belong to another container now.
+
+    Raises:
+        InfrastructureError: It is gone, stopped, or reachable only through the tunnels of a run.
+    """
+    with _connect(location) as client:
+        networks = client.api.inspect_container(location["container"])["NetworkSettings"]["Networks"]
+    address: str = networks.get(location["network"], {}).get("IPAddress", "")
+    if not address:
+        raise InfrastructureError("its container is not reachable from here. The next run with this URL removes it.")
+    return address
+
+
 def resume_container(entry: LedgerEntry) -> bool:
     """Undo `build_pause_entry`."""
-    with _connect(entry) as client:
-        if not _has_reached(client, entry, "paused"):
+    with _connect(entry.details) as client:
+        if not has_reached(client, entry, "paused"):
             return False
         client.api.unpause(entry.details["container"])
     return True
@@ -75,8 +94,8 @@ def resume_container(entry: LedgerEntry) -> bool:
 
 def start_container(entry: LedgerEntry) -> bool:
     """Undo `build_stop_entry`."""
-    with _connect(entry) as client:
-        if not _has_reached(client, entry, "exited"):
+    with _connect(entry.details) as client:
+        if not has_reached(client, entry, "exited"):
             return False
         client.api.start(entry.details["container"])
     return True
@@ -86,7 +105,7 @@ def remove_rules(entry: LedgerEntry) -> bool:
     """Undo `build_rules_entry`. A helper does that itself when the harness ends, unless it is killed as well."""
     network = f"container:{entry.details['container']}"
     run_id = entry.details["run"]
-    with _connect(entry) as client:
+    with _connect(entry.details) as client:
         state = _inspect_state(client, entry)
         if state is None:
             return False
@@ -113,9 +132,9 @@ def remove_rules(entry: LedgerEntry) -> bool:
 
 
 @contextmanager
-def _connect(entry: LedgerEntry) -> Iterator[DockerClient]:
+def _connect(details: Mapping[str, str]) -> Iterator[DockerClient]:
     """Another engine would answer that the container is gone, which would count as success."""
-    engine = entry.details["engine"]
+    engine = details["engine"]
     if find_engine()["base_url"] != engine:
         raise InfrastructureError(f"it is on another Docker engine; set DOCKER_HOST={engine}.")
     with connect() as client:
@@ -128,7 +147,7 @@ def _inspect_state(client: DockerClient, entry: LedgerEntry) -> Mapping[str, Any
     return None
 
 
-def _has_reached(client: DockerClient, entry: LedgerEntry, status: str) -> bool:
+def has_reached(client: DockerClient, entry: LedgerEntry, status: str) -> bool:
     """Whether our request gave the container this status. The engine completes one even after its sender was killed."""
     while True:
         state = _inspect_state(client, entry)
@@ -136,7 +155,7 @@ def _has_reached(client: DockerClient, entry: LedgerEntry, status: str) -> bool:
             return False
         if state["Status"] == status:
             return True
-        if clock.utc_now().timestamp() >= float(entry.details["done_by"]):
+        if state["Status"] == "exited" or clock.utc_now().timestamp() >= float(entry.details["done_by"]):
             return False
         clock.sleep_s(POLL_S)
 

@@ -61,6 +61,8 @@ def test_a_url_has_a_login_from_variables_and_several_hosts(monkeypatch) -> None
         ("mongodb://db?tls=true&TLS=false", "given twice"),
         ("mongodb://db?tls=true&ssl=false", "tls contradicts"),
         ("mongodb://db?appName=x;tls=true", "NAME=VALUE"),
+        ("kafka://db/security.protocol=SSL", "NAME=VALUE"),
+        ("mongodb://db/?w=1,tls=true", "NAME=VALUE"),
         ("etcd://db?key=/dev/null", "needs cert"),
         ("kafka://app:secret@db?ssl.ca.location=/dev/null", "selects no TLS"),
         ("kafka://db?ssl=true", "no TLS parameter"),

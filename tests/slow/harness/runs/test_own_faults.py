@@ -117,12 +117,12 @@ def test_a_fault_stays_in_the_ledger_while_its_proof_succeeds(tmp_path):
     assert remove_leftovers("marks") == ["fault mark, of the run marks"]
 
 
-def test_cleanup_does_not_run_a_lift_whose_variable_is_missing(tmp_path, monkeypatch):
+def test_cleanup_does_not_run_a_lift_whose_variable_has_changed(tmp_path, monkeypatch):
     monkeypatch.setenv("PLACE", "staging")
     with pytest.raises(InfrastructureError):
         perform(["start"], lift="touch in-$PLACE; false")
-    monkeypatch.delenv("PLACE")
-    with pytest.raises(InfrastructureError, match=r"needs the variable \$PLACE"):
+    monkeypatch.setenv("PLACE", "production")
+    with pytest.raises(InfrastructureError, match=r"\$PLACE is not as it was"):
         remove_leftovers("marks")
     assert [path.name for path in tmp_path.glob("in-*")] == ["in-staging"]
 

@@ -13,12 +13,14 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.base.ledger import Ledger
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.products import open_http
 from splitbrain.harness.products.client_urls import find_url_clients
 from splitbrain.system_under_test.etcd import ask, encode, encode_range
 from tests.support import ROOT
 from tests.support.clusters import ClusterAt
+from tests.support.leftovers import remove_leftovers
 
 pytestmark = pytest.mark.etcd
 
@@ -123,6 +125,27 @@ def test_the_fault_is_lifted_after_a_signal(cluster, number):
     assert not cluster.is_suspended()
 
 
+def test_the_next_run_lifts_the_fault_after_kill_9(cluster):
+    cluster.end_run_during_the_fault(signal.SIGKILL)
+    assert cluster.is_suspended()
+    with cluster.start_run('[[faults]]\nkind = "client-delay"\n', time_limit_s=1) as run:
+        run.communicate(timeout=LIMIT_S)
+    assert not cluster.is_suspended()
+
+
+def test_a_campaign_ends_when_a_fault_cannot_be_lifted(cluster, tmp_path):
+    plan = '[own_faults.mark]\ninject = "echo >>injected"\nlift = "false"\n[[faults]]\nkind = "mark"\n'
+    (tmp_path / "plan.toml").write_text(plan)
+    command = [*SPLITBRAIN, "run", "etcd", "plan.toml", "--on", "running", "--addresses", cluster.addresses]
+    command += ["--runs", "3", "--time-limit", "1", "--store", "store"]
+    variables = {**os.environ, "XDG_STATE_HOME": str(tmp_path)}
+    done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, timeout=LIMIT_S)
+    assert done.returncode == 255, done.stderr
+    assert "May still be in effect: fault mark" in done.stderr
+    assert (tmp_path / "injected").read_text() == "\n"
+    assert len(list(tmp_path.glob("store/etcd*/2*"))) == 1
+
+
 def test_cleanup_lifts_the_fault_after_kill_9(cluster):
     cluster.end_run_during_the_fault(signal.SIGKILL)
     assert cluster.is_suspended()
@@ -132,7 +155,9 @@ def test_cleanup_lifts_the_fault_after_kill_9(cluster):
     assert not cluster.is_suspended()
 
 
-def test_the_clients_of_a_url_remove_their_own_keys_and_no_others(cluster):
+@pytest.mark.parametrize("remover", ["the run", "cleanup", "the next run"])
+def test_the_keys_of_a_run_are_removed_and_no_others(cluster, remover, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     ports = [int(address.rpartition(":")[2]) for address in cluster.addresses.split(",")]
     servers = ClusterAt({node: ("127.0.0.1", port) for node, port in zip(NODES, ports, strict=True)})
     clients = find_url_clients({"client": "etcd://{host}:{port}/shop"})
@@ -151,7 +176,16 @@ def test_the_clients_of_a_url_remove_their_own_keys_and_no_others(cluster):
 
             ask(http, "kv/put", key=foreign_key)
             assert len(list_keys()) == 2
-            await clients.end_run(removes=True)
+            if remover != "the run":
+                [file] = tmp_path.glob("*/*.jsonl")
+                file.with_name("killed-00.jsonl").write_bytes(file.read_bytes())  # nobody holds the lock of a copy
+            if remover == "cleanup":
+                await asyncio.to_thread(remove_leftovers)
+            elif remover == "the next run":
+                await clients.begin_run(servers, options, asyncio.get_running_loop().time() + LIMIT_S)
+            else:
+                await clients.end_run(removes=True)
             assert list_keys() == [foreign_key]
 
-    asyncio.run(run())
+    with Ledger("keys", ["etcd"]) as servers.ledger:
+        asyncio.run(run())

@@ -1,0 +1,33 @@
+"""The ledger's undo function for the table, topic or keys that the clients of a URL have created."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+from splitbrain.harness.base import redaction
+from splitbrain.harness.base.ledger import LedgerEntry
+from splitbrain.harness.environments.compose.undo import find_address
+from splitbrain.harness.products.client_programs import CLIENT
+from splitbrain.harness.products.client_urls import find_url_clients
+
+
+def remove_test_data(entry: LedgerEntry) -> bool:
+    """Connect as the run did, and remove its data. Raises `SplitbrainError` if any may be left."""
+    redaction.add_text(entry.commands["url"])
+    clients = find_url_clients({CLIENT.name: entry.commands["url"]})
+    assert clients is not None
+    clients.data_name = entry.details["name"]
+    locations = json.loads(entry.details["locations"])
+    addresses = {}
+    for node, (host, port) in json.loads(entry.details["addresses"]).items():
+        addresses[node] = (find_address(locations[node]) if locations.get(node) else host, port)
+
+    async def remove() -> None:
+        try:
+            await clients.remove_data(addresses, retries=True)
+        finally:
+            await clients.close_clients()
+
+    asyncio.run(remove())
+    return True
