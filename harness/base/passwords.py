@@ -25,15 +25,15 @@ NAME: Final = re.compile(
 _CREDENTIAL_WORDS: Final = (
     r"passw|passphrase|passcode|secret|token|credential|cookie|authoriz|authentication|bearer|jwt|csrf|xsrf|signature"
     r"|(?:api|access|private|master|auth|app|session|license)key|sess(?:ion)?id|requirepass|masterauth"
-    r"|\b(?:(?:db|pg)?pass|pwd|pw|o?auth|creds?|session|sid|sig|salt|hmac|otp|pin|ticket)\b| keys?\b"
+    r"|\b(?:\w*(?<!by)(?<!com)pass|pwd|pw|o?auth|creds?|session|sid|sig|salt|hmac|otp|pin|ticket)\b| keys?\b"
 )
 """What makes a name credential-like, once it is split into words in lower case. A bare "key" names a user's datum."""
 _OTHER_WORDS: Final = (
-    r"\b(?:file|path|dir|sock|socket|url|uri|host|port|address|endpoint|user|username|name|type|class|desktop|method"
+    r"\b(?:file|path|dir|sock|socket|url|uri|host|port|address|endpoint|server|name|type|class|desktop|method"
     r"|mode|mechanisms?|source|database|plugin|provider|algorithm|encryption|enabled?|required|timeout|ttl|ms|seconds"
-    r"|length|size|prefix|header|attrs|location|policy|serializer|deserializer|converter)$"
-    r"|idempot|\b(?:partition|routing|shard|sort|row|primary|cache|public|ssl|tls|gpg) key|\b(?:cluster|fencing) token"
-    r"|^(?:allow|no|use|xdg)\b"
+    r"|length|size|prefix|alg|attrs|location|policy|serializer|deserializer|converter)$"
+    r"|(?:auth|session) user(?:name)?$|^xdg\b|idempot"
+    r"|(?:^primary|\b(?:partition|routing|shard|sort|row|cache|public|ssl|tls|gpg)) key$|\b(?:cluster|fencing) token$"
 )
 """What makes such a name that of something else, as in PASSWORD_FILE or Idempotency-Key."""
 # A value in a shell command. The last group that matches is the password.
@@ -50,7 +50,8 @@ _PLACES: Final = (
     rf"""://[^\s:/@'"]*:(?!{_MORE_HOSTS})(?P<bare>[^\s/'"]+)@""",  # db://app:X@host, but no list of hosts
     # The same with a slash in X, unless that is a port and a path.
     rf"""://[^\s:/@'"]*:(?!{_MORE_HOSTS})(?!(?:\d+|\$?\{{\w+\}}|\$\w+)/)(?P<bare>[^\s@'"]+)@""",
-    r"""https?://(?P<bare>[^\s:/@'",]+)@""",  # https://X@host
+    r"""(?:https?|nats|rediss?)://(?P<bare>[^\s:/@'",]+)@""",  # https://X@host
+    r"""oracle:\w+:\w+/(?P<bare>[^\s@'"]+)@""",  # jdbc:oracle:thin:app/X@host
     r"""(?<![\w:/])\w+:(?P<bare>[^\s'"]+)@(?:tcp|unix)\(""",  # app:X@tcp(host), as Go writes it
     rf"(?i:{NAME.pattern}|\bpass)=" + _VALUE,  # PGPASSWORD=X, --password=X, ?password=X
     rf"(?i:password) += +{_VALUE}",  # password = X
@@ -65,7 +66,12 @@ _PLACES: Final = (
     # In these places, `is_credential_name` decides.
     r"(?m:^[ \t]*(?P<name>[\w-]+): *(?!//)(?>(?:[A-Z][a-z]+ +(?=\S))?)(?P<bare>(?:(?!\$?\{\w+\}).)+)$)",  # a header
     r"""["'](?P<name>[\w-]+): +(?>(?:[A-Z][a-z]+ +)?)(?P<bare>[^\n'"\\$]+)\\?["']""",  # -H 'Name: X'
+    r"(?m:^[ \t]*(?P<name>[\w-]+): *(?P<bare>[^\s${]{8,})\$?\{)",  # a header that goes on with a placeholder
     r"""[?&](?P<name>[\w.%\[\]-]+)=(?P<bare>[^\s&'"{]+)(?![^\s&'"])""",  # ?name=X
+    r"""[ '"](?P<name>\w[\w.-]*)=(?P<bare>[^\s&'"{]+)&\w""",  # name=X&, the first field of a form
+    r""";(?P<name>\w+)=(?P<bare>[^\s;'"{]+)(?![^\s;'"])""",  # ;Name=X, in a connection string
+    r""""(?P<name>[\w.-]+)"\s*:\s*(?:(?P<bare>\d{6,})|\["(?P<double>[^"{]+)")""",  # {"name": 123456}, {"name": ["X"]}
+    r"<(?P<name>[\w:.-]+)>(?P<bare>[^<{]+)</",  # <name>X</name>
     r"""["'](?P<name>[\w.-]+)\\?["']\s*:\s*(?=\\?["'](?![^"']*\{\w+\}))""" + _VALUE,  # {"name": "X"}
     r"(?<![\w-])(?P<name>[A-Z][A-Z\d_]+)=(?![/{]|\d{1,7}\b)" + _VALUE,  # NAME=X
     r"""[?&](?:key|sig|signature)=(?P<bare>[\w%+=-]{8,})(?![^\s&'"])""",  # ?key=X, but no file
@@ -82,6 +88,8 @@ _NO_PASSWORD: Final = re.compile(
 _FILE_STARTS: Final = ("./", "../")
 _LOWER_CASE_VARIABLE: Final = re.compile(r"\$[a-z]\w*")
 """In single quotes this is a password. '$NAME' is taken for a variable, which an outer shell may fill in."""
+_MIXED_CASE_VARIABLE: Final = re.compile(r"\$(?=.*[a-z])(?=.*[A-Z])(?=.*\d)[A-Za-z\d]+")
+"""This is more likely a password that begins with $."""
 _CHOICE: Final = re.compile(r"(?<!\$)\{choose:([^{}]*)\}")
 _CHOICE_VALUE: Final = re.compile(r"(?:^|,|->)((?:(?!->)[^,])*)")
 _VARIABLE: Final = re.compile(r"\$\{?(\w+)\}?")
@@ -154,7 +162,7 @@ def _is_password(match: re.Match[str]) -> bool:
         return False
     if value.startswith(_FILE_STARTS) and "password" not in name.lower():
         return False
-    if group == "single" and _LOWER_CASE_VARIABLE.fullmatch(value):
+    if _MIXED_CASE_VARIABLE.fullmatch(value) or (group == "single" and _LOWER_CASE_VARIABLE.fullmatch(value)):
         return True
     return _NO_PASSWORD.fullmatch(value) is None
 

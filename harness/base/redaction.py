@@ -10,7 +10,7 @@ How widely a value is replaced depends on what else it could be:
 
     value                            in external text (`redact`)    in our reports (`redact_report`)
     distinctive: hunter22            everywhere, also if cut off    everywhere
-    a word or a number: swordfish    as a whole word                nowhere
+    a word, a number or an address   as a whole word                nowhere
     short or common: 1, postgres     where a credential stands      nowhere
 
 External text is what servers, clients and commands wrote. It is redacted before a report quotes it. So a password such
@@ -31,6 +31,7 @@ from splitbrain.harness.base import passwords
 from splitbrain.harness.base.passwords import MASK, Span
 
 SHORTEST: Final = 5
+SHORTEST_DISTINCTIVE: Final = 7
 SHORTEST_NUMBER: Final = 8
 SHORTEST_FRAGMENT: Final = 8
 COMMON_WORDS: Final = frozenset(
@@ -43,7 +44,8 @@ COMMON_WORDS: Final = frozenset(
     " signal stopped stream table terminated thread timeout topic unknown unreachable unsupported".split()
 )
 CONTEXT_LENGTH: Final = 80
-_WORD: Final = r"[A-Z]?[a-z_. /-]+|[A-Z_ -]+|[\d.:-]+"
+_WORD: Final = r"[A-Z]?[a-z_. /-]+|[A-Z_ -]+|[\d.:/-]+|(?:\w+:)?//[\w.:-]+/?|localhost:\d+"
+"""Words, numbers and addresses, which our own files may contain for other reasons."""
 _LABEL: Final = r"""([\w.-]+)[\\"']*(?:\s*(?:=>|[:=])\s*|\s+)[\\"'\[]*(?:(?:Basic|Bearer|Token) )?\Z"""
 """What precedes a labelled value, as in `password=`, `"X-Token": "` or `--password `."""
 
@@ -109,7 +111,7 @@ def _count_common(first: str, second: str) -> int:
 
 
 def _is_distinctive(value: str) -> bool:
-    return len(value) > SHORTEST and re.fullmatch(_WORD, value) is None
+    return len(value) >= SHORTEST_DISTINCTIVE and re.fullmatch(_WORD, value) is None
 
 
 def _match_any_escape(character: str) -> str:
@@ -120,7 +122,7 @@ def _match_any_escape(character: str) -> str:
     forms = [
         "".join(f"%(?:25)?{byte:02x}" for byte in encoded),
         "".join(rf"\\{{1,4}}x{byte:02x}" for byte in encoded),
-        rf"\\{{1,4}}u{ord(character):04x}",
+        "".join(rf"\\{{1,4}}u{unit}" for unit in character.encode("utf-16-be", "surrogatepass").hex(" ", 2).split()),
         r"&#?\w{2,6};",
         r"\\{0,4}" + re.escape(character),
     ]
@@ -137,8 +139,9 @@ def _list_base64_forms(value: str) -> list[str]:
     forms = []
     for shift, mixed_characters in ((0, 0), (1, 2), (2, 3)):
         data = bytes(shift) + os.fsencode(value)
-        forms.append(base64.b64encode(data).decode()[mixed_characters : len(data) * 8 // 6])
-    return [form for form in forms if len(form) >= SHORTEST_FRAGMENT]
+        for encode in (base64.b64encode, base64.urlsafe_b64encode):
+            forms.append(encode(data).decode()[mixed_characters : len(data) * 8 // 6])
+    return [form for form in set(forms) if len(form) >= SHORTEST_FRAGMENT]
 
 
 _secrets: dict[str, _Secret] = {}

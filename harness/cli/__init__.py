@@ -163,6 +163,8 @@ def _report_error(error: BaseException, *, debug: bool) -> int:
     elif failure := system_files.describe_failure(error):  # a mistake in the user's own Python file
         _print_error(failure)
         return UsageError.exit_code
+    elif isinstance(error, MemoryError):
+        _print_error("Out of memory. `splitbrain check --memory MIB` judges a history within a limit.")
     elif isinstance(error, OSError) and error.errno in (errno.ENAMETOOLONG, errno.ELOOP):
         _print_error(f"The path {str(error.filename)[:100]!r} cannot be used: {error.strerror}.")
         return UsageError.exit_code

@@ -43,7 +43,7 @@ ARRAY_LINE_BYTES_MAX: Final = 1 << 30
 """The limit for a JSON array, an EDN vector or an HTML page, which may have the whole history in one line."""
 EXPANSION_MAX: Final = 250
 """The largest compression ratio beyond EXPANSION_FREE_BYTES. `pack` reaches 230 on zeros, and gzip -9 reaches 1,030."""
-EXPANSION_FREE_BYTES: Final = 32 << 20
+EXPANSION_FREE_BYTES: Final = 4 << 20
 _LEVEL: Final = 3
 _CHUNK: Final = 1 << 20
 _GZIP_MAGIC: Final = b"\x1f\x8b"

@@ -224,7 +224,8 @@ def _parse_headers(flag: str, text: str) -> dict[str, str]:
     for line in filter(None, map(str.strip, text.splitlines())):
         match = HEADER.fullmatch(line)
         if match is None:
-            raise PlanError(f"{flag}: {line!r} is not a header, such as 'Name: value'. A body goes after the path.")
+            start = re.split("[ =]", line)[0]  # the rest may be a credential
+            raise PlanError(f"{flag}: {start!r}… is not a header, such as 'Name: value'. A body goes after the path.")
         headers[match["name"].title()] = match["value"]
     return headers
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -18,6 +18,7 @@ from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.history import History
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import build_plan
 from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.harness.runs.promises import promises_of
 from splitbrain.harness.verdicts.anomalies import list_anomalies
@@ -41,9 +42,9 @@ def read_result(run: Run) -> Result:
 
     result = run.result()
     plan = run.plan()
-    planned = run.decode("plan.json", dict[str, Any])
-    for name in planned:
-        if result.plan.get(name, planned[name]) != planned[name]:
+    judged = build_plan(result.plan)
+    for name in result.plan:
+        if getattr(judged, name) != getattr(plan, name):
             raise UsageError(
                 f"{run.path}: verdict.json belongs to another run: it differs from plan.json in {name!r}."
                 " `splitbrain check` writes a new one."

@@ -20,7 +20,7 @@ A line begins with its time: seconds since the start of the cluster (in the simu
 JSON line, the time and the message are taken from their usual fields. The run recorded both clocks when the history
 began (`log.jsonl`, event "history"). `skew.py` corrects the times of a node whose clock a fault has changed.
 
-Limits: lines without a time are skipped. At most BYTES_MAX of each file are read.
+Limits: lines without a time are skipped. At most BYTES_MAX and FILE_LINES_MAX of each file are read.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.text import LABEL_LIMIT, sanitize
 
 BYTES_MAX: Final = 64 << 20
+FILE_LINES_MAX: Final = 1_000_000
 TEXT_MAX: Final = 300
 LINES_MAX: Final = 20_000
 EPOCH_S: Final = 1e8
@@ -275,7 +276,7 @@ def _read_file(path: Path) -> Iterator[_RawLine]:
     with path.open("rb") as log:
         for number, raw in enumerate(iter(lambda: log.readline(BYTES_MAX + 1), b""), 1):
             size += len(raw)
-            if size > BYTES_MAX:
+            if size > BYTES_MAX or number > FILE_LINES_MAX:
                 break
             text = raw.decode("utf-8", "replace").rstrip("\r\n")
             message = _SECONDS.sub("", text, count=1).removeprefix(f"{node} ")

@@ -112,6 +112,12 @@ def test_a_stored_plan_says_how_to_supply_its_password() -> None:
     [
         "Accept: a\nX-Api-Key: <>\nIdempotency-Key: {id}",
         "X-Auth-Token: <>",
+        "X-Api-Key: <>{id}",
+        "PUT /{key} accessToken=<>&v={value}",
+        "PUT /{key} <password><></password>",
+        'PUT /{key} {"credentials": ["<>"]}',
+        "AccountName=a;AccountKey=<>;Suffix=b",
+        "nats://<>@host:4222",
         "GET /{key}\nOcp-Apim-Subscription-Key: <>",
         "Cookie: session=<>\nAccept: a",
         "Authorization: Token <>",

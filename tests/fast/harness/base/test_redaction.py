@@ -59,6 +59,18 @@ def test_only_credentials_are_taken_from_an_environment():
     assert redact("first11 second22 /third33 fourth44") == "*** *** /third33 fourth44"
 
 
+@pytest.mark.parametrize("name", ["KAFKA_SSL_KEY_PASSWORD", "NO_REPLY_PASSWORD", "DB_PASSWORD_USER", "SMTPPASS"])
+def test_a_variable_is_a_credential_whatever_else_its_name_says(name):
+    redaction.add_environment({name: "Canary42x"})
+    assert redact("Canary42x") == "***"
+
+
+@pytest.mark.parametrize("value", ["sha256", "http://127.0.0.1:8080", "read-your-writes"])
+def test_a_value_that_our_own_files_contain_stays_in_them(value):
+    redaction.add(value)
+    assert redaction.redact_report(value) == value
+
+
 def test_neither_values_nor_verdicts_are_changed(tmp_path):
     for secret in ("Canary42x", "mismatch", "violation", "12345678"):
         redaction.add(secret)

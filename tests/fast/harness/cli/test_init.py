@@ -23,6 +23,7 @@ def empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """An empty folder, in which every Compose project seems to have three containers."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(ComposeEnvironment, "refused", lambda _self, _options: None)
+    monkeypatch.setattr(ComposeEnvironment, "register_secrets", lambda _self, _options: None)
     monkeypatch.setattr(ComposeEnvironment, "count", lambda _self, _options: 3)
     monkeypatch.setattr(ComposeEnvironment, "list_services", lambda _self, _options: ())
 

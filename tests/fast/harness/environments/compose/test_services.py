@@ -83,6 +83,7 @@ def resolve_with_services(monkeypatch: pytest.MonkeyPatch, **fields: Any) -> Any
     db = Service(name="db", is_called=False, is_hit=True)
     services = (Service(name="web", is_called=True, is_hit=False), db, db)
     monkeypatch.setattr(ComposeEnvironment, "refused", lambda _self, _options: None)
+    monkeypatch.setattr(ComposeEnvironment, "register_secrets", lambda _self, _options: None)
     monkeypatch.setattr(ComposeEnvironment, "count", lambda _self, _options: 3)
     monkeypatch.setattr(ComposeEnvironment, "list_services", lambda _self, _options: services)
     return resolve({"on": "compose", "options": {"call": "web", "client": "redis://{host}:{port}"}, **fields})
