@@ -156,7 +156,7 @@ class Change:
         lines = [f"May still be in effect: {self}."]
         if not is_manual and not stored.lacks_credentials:
             lines.append(f"  To undo it: splitbrain cleanup --run {self.run_id}")
-        lines.append(f"  By hand:    {stored.remedy}")
+        lines.append(f"  By hand:    {stored.remedy.replace(passwords.MASK, 'REDACTED')}")  # a shell would expand ***
         lines.append(f"              then delete its line in {self._file.name}")
         shutdown.leftovers[self._file.name, self._offset] = "\n".join(lines)
 
@@ -273,7 +273,7 @@ def fingerprint_variables(text: str, implicit: Iterable[str]) -> dict[str, str]:
 
 
 def _fingerprint(name: str) -> str:
-    """Sixteen bits show a change, and cannot give a value away. A credential may be renewed, so it need only be set."""
+    """A 16-bit hash detects nearly every change. A credential may be renewed, so it need only be set."""
     value = os.environ.get(name, "")
     if value and passwords.is_credential_name(name):
         return "set"
@@ -439,8 +439,7 @@ def choose_state_directory() -> Path:
             return folder
     candidates = ", ".join(map(str, _list_candidate_folders()))
     raise InfrastructureError(
-        "There is no safe place to write down what this run makes:"
-        f" none of {candidates} is a folder of yours with mode 0700."
+        f"There is no safe place for the undo log: none of {candidates} is a folder of yours with mode 0700."
     )
 
 

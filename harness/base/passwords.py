@@ -10,6 +10,7 @@ import re
 import secrets
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from functools import lru_cache
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -23,16 +24,19 @@ NAME: Final = re.compile(
 )
 """How the name of an option or a variable ends if it holds a password. etcd's --initial-cluster-token is a name."""
 _CREDENTIAL_WORDS: Final = (
-    r"passw|passphrase|passcode|secret|token|credential|cookie|authoriz|authentication|bearer|jwt|csrf|xsrf|signature"
-    r"|(?:api|access|private|master|auth|app|session|license)key|sess(?:ion)?id|requirepass|masterauth"
-    r"|\b(?:\w*(?<!by)(?<!com)pass|pwd|pw|o?auth|creds?|session|sid|sig|salt|hmac|otp|pin|ticket)\b| keys?\b"
+    r"passw|passphrase|passcode|secret|token|credential|requirepass|masterauth|\b(?:\w*(?<!by)(?<!com)pass|pwd|pw)\b"
+    r"|(?:api|access|private|master|auth|app|session|license|signing|encryption) ?key"
+    # These also begin the names of ordinary settings, such as SESSION_STORE.
+    r"|(?:cookie|authorization|authentication|bearer|jwt|csrf|xsrf|signature|sess(?:ion)?id| key"
+    r"|\b(?:o?auth|creds?|session|sid|sig|salt|hmac|otp|pin|ticket))"
+    r"(?: (?:id|code|value|data|string|header|assertion))?$"
 )
 """What makes a name credential-like, once it is split into words in lower case. A bare "key" names a user's datum."""
 _OTHER_WORDS: Final = (
     r"\b(?:file|path|dir|sock|socket|url|uri|host|port|address|endpoint|server|name|type|class|desktop|method"
     r"|mode|mechanisms?|source|database|plugin|provider|algorithm|encryption|enabled?|required|timeout|ttl|ms|seconds"
     r"|length|size|prefix|alg|attrs|location|policy|serializer|deserializer|converter)$"
-    r"|(?:auth|session) user(?:name)?$|^xdg\b|idempot"
+    r"|(?:issuer|audience|backend|store|level)$|^(?:xdg|desktop)\b|idempot"
     r"|(?:^primary|\b(?:partition|routing|shard|sort|row|cache|public|ssl|tls|gpg)) key$|\b(?:cluster|fencing) token$"
 )
 """What makes such a name that of something else, as in PASSWORD_FILE or Idempotency-Key."""
@@ -105,6 +109,7 @@ def make_password() -> str:
     return OUR_PREFIX + secrets.token_hex(13)
 
 
+@lru_cache(maxsize=4096)
 def is_credential_name(name: str) -> bool:
     """Whether a header, a parameter or a variable is named like a credential, in any spelling.
 

@@ -14,7 +14,8 @@ How widely a value is replaced depends on what else it could be:
     short or common: 1, postgres     where a credential stands      nowhere
 
 External text is what servers, clients and commands wrote. It is redacted before a report quotes it. So a password such
-as "violation" is removed, and changes no verdict. The values of operations are never redacted.
+as "violation" is removed, and changes no verdict. Words that checkers look for in logs count as common (`mark_public`).
+The values of operations are never redacted.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from __future__ import annotations
 import base64
 import os
 import re
+import string
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Final
@@ -38,16 +40,16 @@ COMMON_WORDS: Final = frozenset(
     # Default passwords, and words that every log has.
     "admin client database default example false guest leader localhost master mariadb mongo mongodb mysql password"  # noqa: SIM905 - shorter
     " postgres postgresql primary rabbitmq redis replica secret server splitbrain token value write"
-    # The words of errors and of crashes that decide verdicts.
-    " aborted answer assertion bucket collection corrupted detected double dumped empty error exception exist failed"
-    " fatal fault found invalid malformed mismatch panic panicked python refused relation runtime segmentation serving"
-    " signal stopped stream table terminated thread timeout topic unknown unreachable unsupported".split()
+    # Our own error codes.
+    " answer empty malformed mismatch refused stopped timeout unreachable unsupported".split()
 )
 CONTEXT_LENGTH: Final = 80
 _WORD: Final = r"[A-Z]?[a-z_. /-]+|[A-Z_ -]+|[\d.:/-]+|(?:\w+:)?//[\w.:-]+/?|localhost:\d+"
 """Words, numbers and addresses, which our own files may contain for other reasons."""
-_LABEL: Final = r"""([\w.-]+)[\\"']*(?:\s*(?:=>|[:=])\s*|\s+)[\\"'\[]*(?:(?:Basic|Bearer|Token) )?\Z"""
-"""What precedes a labelled value, as in `password=`, `"X-Token": "` or `--password `."""
+_LONG_PHRASE: Final = r"[A-Za-z -]{20,}"
+_SEPARATORS: Final = " \t:=>[\\\"'"
+"""What may stand between a label and its value, as in `password=`, `"X-Token": "` or `--password `."""
+_NAME_CHARACTERS: Final = f"{string.ascii_letters}{string.digits}_.-"
 
 
 class _Secret:
@@ -85,13 +87,17 @@ class _Secret:
         """Whether an occurrence of a word or a number is the secret."""
         before = text[max(0, start - CONTEXT_LENGTH) : start]
         after = text[end : end + 1]
-        follows_escape = re.search(r"%\w\w\Z|\\\w\Z", before[-3:]) is not None
-        if after.isalnum() or (before[-1:].isalnum() and not follows_escape):
+        if after.isalnum():
             return False
+        if before[-1:].isalnum():  # it is part of a word, unless that is an escape such as %20 or \n
+            return not self.is_common and (before[-3:-2] == "%" or before[-2:-1] == "\\")
         if not self.is_common or (before.endswith(":") and after == "@"):
             return True
-        label = re.search(rf"(?<![\w.-]){_LABEL}", before)
-        return label is not None and (label[1].lower() in self.labels or passwords.is_credential_name(label[1]))
+        labelled = before.rstrip(_SEPARATORS)
+        label = labelled[len(labelled.rstrip(_NAME_CHARACTERS)) :]
+        return (
+            labelled != before and bool(label) and (label.lower() in self.labels or passwords.is_credential_name(label))
+        )
 
     def _find_fragments(self, text: str) -> Iterator[Span]:
         """Find the beginning or the end of the value, as in an error that quotes only a part of a response."""
@@ -111,7 +117,8 @@ def _count_common(first: str, second: str) -> int:
 
 
 def _is_distinctive(value: str) -> bool:
-    return len(value) >= SHORTEST_DISTINCTIVE and re.fullmatch(_WORD, value) is None
+    is_word = re.fullmatch(_WORD, value) and not re.fullmatch(_LONG_PHRASE, value)
+    return len(value) >= SHORTEST_DISTINCTIVE and not is_word
 
 
 def _match_any_escape(character: str) -> str:
@@ -195,7 +202,7 @@ def add_environment(variables: Mapping[str, str]) -> None:
 def mark_public(text: str) -> None:
     """Treat the secrets that are words of this text as common: the password "shop" is also the database's name."""
     for secret in _secrets.values():
-        if not secret.is_distinctive and secret.value in text:
+        if not secret.is_distinctive and all(word in text.lower() for word in secret.value.lower().split()):
             secret.is_common = True
 
 

@@ -15,7 +15,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.errors import InfrastructureError, UndoError
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.encounters import Encounters, build_encounters, with_evidence
 from splitbrain.harness.faults.fault import FaultContext, FaultKind
@@ -137,6 +137,12 @@ class FaultNemesis:
             if (runner.kind.is_own or runner.change is not None) and not runner.has_failed_to_heal:
                 with suppress(InfrastructureError):
                     await runner.heal()
+
+    def require_healed(self) -> None:
+        """Raise `UndoError` if a failure to heal has ended the injection of faults, even if a retry succeeded."""
+        for runner in self._runners.values():
+            if runner.has_failed_to_heal:
+                raise UndoError(f"{runner.name} was not healed at the first attempt, so no more faults were injected.")
 
     async def _start_or_stop(self, op: Op) -> Op:
         index = op.value["planned"]

@@ -340,7 +340,7 @@ class UrlClients(System):
     async def end_run(self, *, removes: bool) -> None:
         """Remove the run's data if asked to, and close what the clients share."""
         servers = self.servers or self._half_prepared
-        # Servers that never accepted a request hardly have our data, and no cleanup could log in either.
+        # If the set-up failed, removal is best effort: there is probably no data, and `cleanup` would fail alike.
         must_remove = self._change is not None and self.servers is not None
         try:
             if removes and servers is not None:

@@ -308,6 +308,7 @@ class Controller:
                 await servers.record_final_states(recorder, None if self.driver else ask, may_write=may_write)
             if not self._is_real:
                 await self._audit_finally(parts)
+            fault_nemesis.require_healed()
         finally:
             try:
                 self._adopt_plan_of_driver()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 
-from splitbrain.harness.base import redaction
+from splitbrain.harness.base import output, redaction
 from splitbrain.harness.base.ledger import LedgerEntry
 from splitbrain.harness.environments.compose.undo import find_address
 from splitbrain.harness.products.client_programs import CLIENT
@@ -22,6 +22,9 @@ def remove_test_data(entry: LedgerEntry) -> bool:
     addresses = {}
     for node, (host, port) in json.loads(entry.details["addresses"]).items():
         addresses[node] = (find_address(locations[node]) if locations.get(node) else host, port)
+    if not all(host for host, _ in addresses.values()):
+        output.warn(f"A container that held test data is gone. If you kept its volume, {entry.remedy}.")
+        return False
 
     async def remove() -> None:
         try:

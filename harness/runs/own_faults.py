@@ -122,6 +122,7 @@ class CommandFault:
         self._members = context.cluster.members
         self._own = context.plan.list_own_faults()[context.kind]
         self._changes: list[Change] = []
+        self._has_failed_to_inject = False
 
     def choose_targets(self) -> Nodes:
         """Return the nodes to hit; none if the command is the same for all, and the plan does not say whom it hits."""
@@ -144,6 +145,7 @@ class CommandFault:
         deadline_s = asyncio.get_running_loop().time() + own.timeout_s
         self._record_changes(nodes)
         if failure := await _run_all(self._fill(own.inject, nodes), deadline_s):
+            self._has_failed_to_inject = True
             return Evidence(f"`inject` {failure}", proven=False)
         if not own.prove:
             text = "`inject` succeeded; the plan has no `prove`"
@@ -157,10 +159,25 @@ class CommandFault:
 
         The commands run on threads, so cancelling the run does not cut them short.
         """
-        await asyncio.gather(*(asyncio.to_thread(change.undo) for change in self._changes))
+        results = await asyncio.gather(
+            *(asyncio.to_thread(each.undo) for each in self._changes), return_exceptions=True
+        )
+        if errors := [result for result in results if isinstance(result, BaseException)]:
+            if not await self._never_took_effect(nodes):
+                raise errors[0]
+            for change in self._changes:
+                change.mark_undone()
+            return Evidence("`inject`, `lift` and `prove` all failed, so there was nothing to heal", proven=True)
         if not self._own.prove:
             return Evidence("`lift` succeeded", proven=True)
         return Evidence("`lift` succeeded, and `prove` no longer does", proven=True)
+
+    async def _never_took_effect(self, nodes: Nodes) -> bool:
+        """A command such as `iptables -D` fails if there is nothing to undo."""
+        if not self._has_failed_to_inject or not self._own.prove:
+            return False
+        deadline_s = asyncio.get_running_loop().time() + self._own.timeout_s
+        return not await _await_proofs(self._fill(self._own.prove, nodes), deadline_s, lambda status: status != 0)
 
     def _fill(self, command: str, nodes: Nodes) -> list[str]:
         """Return the command for each of these nodes, without repetitions. Without nodes, return that of the first."""

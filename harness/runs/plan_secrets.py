@@ -6,7 +6,7 @@ import os
 import re
 from typing import Final
 
-from splitbrain.harness.base import redaction
+from splitbrain.harness.base import passwords, redaction
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
@@ -26,12 +26,28 @@ def register_secrets(plan: Plan) -> None:
             redaction.add_text(text)
     for option in http_requests.OPTIONS:
         for match in LABELLED_VARIABLE.finditer(str(plan.options.get(option.name, ""))):
-            redaction.add(os.environ.get(match["name"], ""), match["label"] or match["name"])
+            value = os.environ.get(match["name"], "")
+            if not _is_shown_openly(value, plan):
+                redaction.add(value, match["label"] or match["name"])
+
+
+def _is_shown_openly(value: str, plan: Plan) -> bool:
+    """Whether a variable holds a name that the plan's commands spell out anyway, such as that of a namespace."""
+    return passwords.is_distinctive(value) and value in _join_public_texts(plan)
+
+
+def _join_public_texts(plan: Plan) -> str:
+    masked = plan.masked()
+    return " ".join(map(str, [masked.system, *masked.options.values(), *masked.list_fault_commands()]))
 
 
 def register_ambient_secrets(plan: Plan, system: System, environment: Environment) -> None:
     """Register the target's credentials, and those in our own variables, which drivers and commands inherit."""
+    from splitbrain.checkers.health import log_pattern, missing_data  # `run --help` must not wait for NumPy
+
     redaction.add_environment(os.environ)
     environment.register_secrets(plan.options)
-    public_values = [plan.system, *plan.masked().options.values(), *system.events.values()]
-    redaction.mark_public(" ".join(map(str, public_values)))
+    redaction.mark_public(_join_public_texts(plan))
+    # Checkers read logs and errors after redaction, so the words that they look for must stay.
+    patterns = [log_pattern.PATTERN, missing_data.DOES_NOT_EXIST.pattern, *system.events.values()]
+    redaction.mark_public(" ".join([*patterns, system.lifecycle.crash_log, system.lifecycle.harmless_log]))

@@ -490,13 +490,13 @@ def _check_option(option: Option, value: Setting) -> Setting:
 
 def _check_passwords(plan: Plan) -> None:
     """Refuse a plan or a command that was copied from a stored run, where its passwords are masked."""
-    if any(passwords.MASK in password for password in plan.find_fault_passwords()):
+    if any(passwords.MASK in command for command in plan.list_fault_commands()):
         raise PlanError(
             f"A password in own_faults is masked as {passwords.MASK}, since no run stores one."
             " Write it into the plan again, or use a variable such as $DB_PASSWORD."
         )
-    for name, option_passwords in plan.find_passwords().items():
-        if any(passwords.MASK in password for password in option_passwords):
+    for name, value in plan.options.items():
+        if passwords.MASK in str(value):  # wherever it stands: a shell would take it for a pattern of file names
             raise PlanError(
                 f"The password in {format_flag(name)} is masked as {passwords.MASK}, since no run stores one. Give "
                 f"{format_flag(name)} again, with the password or, in a command, with a variable such as $DB_PASSWORD."

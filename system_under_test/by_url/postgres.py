@@ -24,7 +24,7 @@ SSL_MODES = {
     "verify-full": TlsMode.VERIFY_NAME,
 }
 NOT_OFF = ANY_MODE - {TlsMode.OFF}
-TLS_VERSION = TlsParameter(choices=dict.fromkeys(("tlsv1", "tlsv1.1", "tlsv1.2", "tlsv1.3"), ENCRYPTED))
+TLS_VERSION = TlsParameter(choices=dict.fromkeys(("tlsv1", "tlsv1.1", "tlsv1.2", "tlsv1.3"), NOT_OFF))
 
 
 class PostgresByUrl(SqlByUrl, PostgresClients):

@@ -205,17 +205,23 @@ class RedisByUrl(UrlClients, sb.KeyValue):
 
     def remove(self, cluster: sb.Members) -> None:
         """Several nodes may be primaries, even without cluster mode."""
-        for node in [*cluster.nodes, *_list_unnamed_shards(cluster)]:
-            with dial(node, "client", CALL_S) as server:
-                if not _is_primary(server):
-                    continue
-                keys = [f"{cluster.name}:{key}" for key in list(self.used_keys)]
-                deletions = server.pipeline(transaction=False)
-                for key in keys or server.scan_iter(match=f"{cluster.name}:*", count=10_000):  # after a killed run
-                    deletions.delete(key)
-                for reply in deletions.execute(raise_on_error=False):
-                    if isinstance(reply, redis.RedisError) and find_error_code(reply) != "MOVED":
-                        raise reply
+        for node in cluster.nodes:
+            self._delete_keys(node)
+        for node in _list_unnamed_shards(cluster):
+            self._delete_keys(node)
+
+    def _delete_keys(self, node: sb.Node) -> None:
+        prefix = f"{node.members.name}:"
+        with dial(node, "client", CALL_S) as server:
+            if not _is_primary(server):
+                return
+            keys = [prefix + key for key in list(self.used_keys)]
+            deletions = server.pipeline(transaction=False)
+            for key in keys or server.scan_iter(match=f"{prefix}*", count=10_000):  # after a killed run
+                deletions.delete(key)
+            for reply in deletions.execute(raise_on_error=False):
+                if isinstance(reply, redis.RedisError) and find_error_code(reply) != "MOVED":
+                    raise reply
 
 
 def _list_unnamed_shards(cluster: sb.Members) -> list[sb.Node]:

@@ -70,13 +70,16 @@ def build_location(container: str, network: str) -> dict[str, str]:
 
 
 def find_address(location: Mapping[str, str]) -> str:
-    """Return a container's current IP address. Its earlier one may belong to another container now.
+    """Return a container's current IP address; "" if it was removed. Its earlier one may be another container's now.
 
     Raises:
-        InfrastructureError: It is gone, stopped, or reachable only through the tunnels of a run.
+        InfrastructureError: It is stopped, or reachable only through the tunnels of a run.
     """
     with _connect(location) as client:
-        networks = client.api.inspect_container(location["container"])["NetworkSettings"]["Networks"]
+        try:
+            networks = client.api.inspect_container(location["container"])["NetworkSettings"]["Networks"]
+        except docker.errors.NotFound:
+            return ""
     address: str = networks.get(location["network"], {}).get("IPAddress", "")
     if not address:
         raise InfrastructureError("its container is not reachable from here. The next run with this URL removes it.")

@@ -263,7 +263,7 @@ def test_credentials_are_used_by_the_run_but_not_stored(undone: list[str], ledge
     with pytest.raises(InfrastructureError, match="needs credentials"):
         remove_leftovers()
     assert undone == ["mark"]
-    assert "heal --password ***" in shutdown.describe_leftovers()
+    assert "heal --password REDACTED" in shutdown.describe_leftovers()
 
 
 def test_a_change_without_an_undo_stays_until_it_is_reported(ledgers: Path) -> None:

@@ -56,7 +56,7 @@ def test_a_password_is_masked_and_the_rest_stays(command: str, password: str) ->
         "client --password $(cat file) --password-file file",
         "psql --no-password db",
         "client --password --port 1",
-        "SESSION_TIMEOUT=30s TLS_KEY=server.key MAX_KEYS=100 server",
+        "SESSION_TIMEOUT=30s TLS_KEY=server.key MAX_KEYS=10k SESSION_STORE=memory AUTH_BACKEND=ldap server",
         'PUT /items?partitionKey=a1&key={key} {"key": "k-{key}", "session": "s-{id}"}',
         "Idempotency-Key: fixed\nX-Session-Id: run-{id}",
         "db://app@host:1/shop?sslkey=client.key&authSource=admin&contact=a@b",
@@ -141,3 +141,17 @@ def test_a_log_loses_the_passwords_in_variables(monkeypatch: pytest.MonkeyPatch)
     options = {"server": "db $MY_TOKEN $MODE", "client": "ask db://app:${A}@h"}
     resolve({"nemesis": (), "options": options})
     assert redact("hunter2 hunter3 fast1") == "*** *** fast1"
+
+
+@pytest.mark.parametrize(("secret", "line"), [("WARNING", "WARNING: DATA RACE"), ("meltdown", "n1: meltdown")])
+def test_a_secret_does_not_hide_a_crash_from_the_checker(
+    secret: str, line: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MY_TOKEN", secret)
+    resolve({"nemesis": (), "options": {"server": "db", "client": "ask", "crash_log": "meltdown"}})
+    assert redact(f"{line}, token={secret}") == f"{line}, token=***"
+
+
+def test_no_shell_gets_a_command_that_redaction_has_changed() -> None:
+    with pytest.raises(PlanError, match="masked"):
+        resolve({"nemesis": (), "options": {"server": "rm ***.lock; db", "client": "ask"}})

@@ -102,6 +102,11 @@ def test_a_fault_that_cannot_be_lifted_is_left_to_cleanup(tmp_path, monkeypatch)
     assert remove_leftovers("marks") == []
 
 
+def test_a_fault_that_never_took_effect_is_no_leftover():
+    start, stop = perform(["start", "stop"], inject="false {node}", lift="rm {node}")
+    assert (start.value["proven"], stop.type) == (False, "ok")
+
+
 def test_nothing_is_injected_after_a_lift_has_failed(tmp_path):
     lift = "test -e tried && rm {node} || ! touch tried"
     completions = perform(["start", "stop", "start", "stop", "start"], lift=lift)
