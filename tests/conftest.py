@@ -32,7 +32,7 @@ from pathlib import Path
 import hypothesis
 import pytest
 
-from splitbrain.harness.base import clock, deadline
+from splitbrain.harness.base import clock, deadline, redaction, shutdown
 from tests.support import PACKAGES, ROOT, torture
 
 pytest.register_assert_rewrite("tests.support.ground_truth")
@@ -343,7 +343,6 @@ def tickets(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(autouse=True)
 def _forget_earlier_tests() -> None:
     """Secrets and leftovers are registered for the whole process."""
-    from splitbrain.harness.base import redaction, shutdown
-
     redaction.clear()
     shutdown.leftovers.clear()
+    shutdown.manual_undos.clear()

@@ -24,11 +24,11 @@ NAME: Final = re.compile(
 )
 """How the name of an option or a variable ends if it holds a password. etcd's --initial-cluster-token is a name."""
 _CREDENTIAL_WORDS: Final = (
-    r"passw|passphrase|passcode|secret|token|credential|requirepass|masterauth|\b(?:\w*(?<!by)(?<!com)pass|pwd|pw)\b"
+    r"passw|passphrase|passcode|secret|token|credential|requirepass|masterauth|\b(?:\w*(?<!by)(?<!com)pass|(?!oldpwd)\w*pwd|pw)\b"
     r"|(?:api|access|private|master|auth|app|session|license|signing|encryption) ?key"
     # These also begin the names of ordinary settings, such as SESSION_STORE.
     r"|(?:cookie|authorization|authentication|bearer|jwt|csrf|xsrf|signature|sess(?:ion)?id| key"
-    r"|\b(?:o?auth|creds?|session|sid|sig|salt|hmac|otp|pin|ticket))"
+    r"|\b(?:o?auth|creds?|session|sid|sig|salt|hmac|otp|pin))"
     r"(?: (?:id|code|value|data|string|header|assertion))?$"
 )
 """What makes a name credential-like, once it is split into words in lower case. A bare "key" names a user's datum."""
@@ -50,6 +50,8 @@ _VALUE: Final = (
 _GAP: Final = r"(?:[ \t]|\\\n)+"  # between two words, also across a continued line
 _NO_SWITCH: Final = r"(?![\w-]*-no-|--(?:ask|enable|disable|skip|use)-)"  # --no-password and the like take no value
 _MORE_HOSTS: Final = r"(?:\d+|\$?\{\w+\}|\$\w+),[^\s:/@,]+:[\d{$]"  # a port, then another host:port
+RANDOM_LOOKING: Final = r"(?=[\w+=/-]*\d)(?=[\w+=/-]*[A-Za-z])\w[\w+=/-]{7,}"
+"""A value that is unlikely to be a mode, a number or a file."""
 _PLACES: Final = (
     rf"""://[^\s:/@'"]*:(?!{_MORE_HOSTS})(?P<bare>[^\s/'"]+)@""",  # db://app:X@host, but no list of hosts
     # The same with a slash in X, unless that is a port and a path.
@@ -59,10 +61,11 @@ _PLACES: Final = (
     r"""(?<![\w:/])\w+:(?P<bare>[^\s'"]+)@(?:tcp|unix)\(""",  # app:X@tcp(host), as Go writes it
     rf"(?i:{NAME.pattern}|\bpass)=" + _VALUE,  # PGPASSWORD=X, --password=X, ?password=X
     rf"(?i:password) += +{_VALUE}",  # password = X
+    r"(?i:\bpassword|identified by) +'(?P<single>[^'\n]+)'",  # in SQL
     rf"""["'][\w-]*?(?i:{NAME.pattern}): *(?P<bare>[^\s'"\\]+)""",  # -H 'X-Api-Key: X'
     rf"(?<![\w-])(?=-){_NO_SWITCH}[\w.-]*?(?i:{NAME.pattern}){_GAP}(?!-)" + _VALUE,  # --password X
     # -u app:X, but neither uid:gid nor a URL
-    r"""(?<![\w-])(?:-u|--user)[ =]['"]?(?![\w.-]+:\d{1,5}(?!\S))[\w.@-]+:(?!//)(?P<bare>[^\s'";|&]+)""",
+    r"""(?<![\w-])(?:-[fksSLv]*u[ =]?|--user[ =])['"]?(?![\w.-]+:\d{1,5}(?!\S))[\w.@-]+:(?!//)(?P<bare>[^\s'";|&]+)""",
     r"\b(?:mysql|mariadb)[\w-]*(?: [^\n;|&]*?)? -p(?!ort\b)" + _VALUE,  # mysql -pX
     r"\b(?:redis|valkey)-cli(?: [^\n;|&]*?)? -a +" + _VALUE,  # redis-cli -a X
     r"\b(?:mongosh|mongo|cqlsh|sshpass)(?: [^\n;|&]*?)? -p +" + _VALUE,  # mongosh -p X
@@ -75,6 +78,8 @@ _PLACES: Final = (
     r"""[ '"](?P<name>\w[\w.-]*)=(?P<bare>[^\s&'"{]+)&\w""",  # name=X&, the first field of a form
     r""";(?P<name>\w+)=(?P<bare>[^\s;'"{]+)(?![^\s;'"])""",  # ;Name=X, in a connection string
     r""""(?P<name>[\w.-]+)"\s*:\s*(?:(?P<bare>\d{6,})|\["(?P<double>[^"{]+)")""",  # {"name": 123456}, {"name": ["X"]}
+    rf"""(?<![\w-]){_NO_SWITCH}(?P<name>-[\w.-]+)(?:=|{_GAP})['"]?(?P<bare>{RANDOM_LOOKING})(?![^\s'";])""",  # --name X
+    r"\$\{(?P<name>\w+):?[-=](?P<bare>[^{}]+)\}",  # ${NAME:-X}
     r"<(?P<name>[\w:.-]+)>(?P<bare>[^<{]+)</",  # <name>X</name>
     r"""["'](?P<name>[\w.-]+)\\?["']\s*:\s*(?=\\?["'](?![^"']*\{\w+\}))""" + _VALUE,  # {"name": "X"}
     r"(?<![\w-])(?P<name>[A-Z][A-Z\d_]+)=(?![/{]|\d{1,7}\b)" + _VALUE,  # NAME=X
@@ -152,7 +157,7 @@ def _find_url_passwords(text: str) -> Iterator[Span]:
 
 
 def _find_cookies(text: str) -> Iterator[Span]:
-    for header in re.finditer(r"""(?i:\bcookie: *|--cookie[ =]['"]?)([^\n']+)""", text):
+    for header in re.finditer(r"""(?i:\bcookie: *|(?:--cookie| -b)[ =]['"]?)([^\n']+)""", text):
         for cookie in re.finditer(r"""(?:^|; *)[\w.-]+="?([^\s;"]+)""", header[1]):
             if not _NO_PASSWORD.fullmatch(cookie[1]):
                 yield header.start(1) + cookie.start(1), header.start(1) + cookie.end(1)

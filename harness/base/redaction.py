@@ -192,7 +192,10 @@ def add_text(text: str) -> None:
 def add_environment(variables: Mapping[str, str]) -> None:
     """Register the values of credential-like variables, and the passwords in URLs and connection strings of others."""
     for name, value in variables.items():
-        if passwords.is_credential_name(name) and not re.match(r"/(?:run|etc|var|tmp|home|root)/", value):
+        is_suspect = re.search("(?i)passw|secret|token", name) and re.fullmatch(passwords.RANDOM_LOOKING, value)
+        if (is_suspect or passwords.is_credential_name(name)) and not re.match(
+            r"/(?:run|etc|var|tmp|home|root)/", value
+        ):
             add(value, name)
         if re.search("[@=:]|--", value):
             for password in passwords.find_passwords(value):

@@ -16,16 +16,26 @@ import tempfile
 from contextlib import suppress
 from typing import Final, Self
 
-from splitbrain.harness.base import redaction
+from splitbrain.harness.base import commands, redaction
 from splitbrain.harness.base.errors import InfrastructureError
 
 QUOTE_MAX: Final = 200
 """How many characters of the output a message quotes."""
 TAIL_BYTES: Final = 64 * 1024
+KILL_SESSION: Final = """
+session=$1
+kill -s KILL -- "-$session"
+for file in /proc/[0-9]*/stat; do
+    read -r line <"$file" || continue
+    set -- ${line##*) }
+    [ "$4" != "$session" ] || kill -s KILL -- "-$3"
+done
+"""
+"""A script that kills every process group of the session $1. Some programs, such as `timeout`, start a new group."""
 
 
 class ShellCommand:
-    """A command that runs during a `with` block. If it has not ended by then, its process group is killed.
+    """A command that runs during a `with` block. If it has not ended by then, its session is killed.
 
     Args:
         folder: Its working directory; None for that of this process.
@@ -58,6 +68,8 @@ class ShellCommand:
         if self.process.poll() is None:
             with suppress(ProcessLookupError):
                 os.killpg(self.process.pid, signal.SIGKILL)
+            with suppress(InfrastructureError):
+                commands.run(["/bin/sh", "-c", KILL_SESSION, "kill", str(self.process.pid)])
             self.process.wait()
         self._output.close()
 

@@ -30,12 +30,18 @@ exit_code = 130
 """The exit code of an interrupted process. It becomes 1 once a violation is known."""
 leftovers: dict[object, str] = {}
 """A message for each change to the user's system that this process has yet to undo. The ledger maintains it."""
+manual_undos: dict[str, str] = {}
+"""For each change that splitbrain has no way to undo, how the user can. Unlike `leftovers`, these are no failure."""
 _ends_ns: int | None = None
 
 
 def describe_leftovers() -> str:
     """Return the lines to print if the process exits now; "" if nothing is left to undo."""
-    return "".join(f"{message}\n" for message in list(leftovers.values()))
+    messages = []
+    for remedy in dict.fromkeys(manual_undos.values()):
+        names = [name for name in list(manual_undos) if manual_undos[name] == remedy]
+        messages.append(f"Left in place: {', '.join(names)}. To undo that, {remedy}.")
+    return "".join(f"{message}\n" for message in [*messages, *leftovers.values()])
 
 
 def get_time_left_s() -> float:

@@ -54,7 +54,7 @@ class CaseResult(Generic[Facts]):
         run: The directory, once it is in the store.
         record: Its record, once it is in the store; None if it has none of its own.
         printed: The end of what the worker printed meanwhile.
-        leftovers: The changes to the user's system that the worker could not undo, as in `shutdown.leftovers`.
+        leftovers, manual_undos: The changes to the user's system that the worker did not undo, as in `shutdown`.
         store_failure: As `KeptRun.failure`.
     """
 
@@ -72,6 +72,7 @@ class CaseResult(Generic[Facts]):
     record: Record | None = None
     printed: str = ""
     leftovers: dict[object, str] = field(default_factory=dict)
+    manual_undos: dict[str, str] = field(default_factory=dict)
     store_failure: str = ""
 
 

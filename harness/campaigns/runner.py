@@ -282,7 +282,6 @@ class _Runner:
         for future in [future for future in self._running if future.done()]:
             attempt = self._running.pop(future)
             result = _read_result(future)
-            shutdown.leftovers.update(result.leftovers)
             # A run that was cut short proves nothing, unless it had shown a violation by then.
             if result.outcome == "violation" or not (result.is_interrupted or result.is_lost):
                 self._accept(attempt, result)
@@ -320,7 +319,6 @@ class _Runner:
         attempt = self._running.pop(future)
         result = _read_result(future)
         if result.leftovers:
-            shutdown.leftovers.update(result.leftovers)
             self._has_leftovers = True
             self._accept(attempt, result)
             return
@@ -382,10 +380,14 @@ class _Runner:
 def _read_result(future: Future[CaseResult[Any]]) -> CaseResult[Any]:
     """Return a finished task's result. An executor's error, such as Dask's after workers died, counts as a lost run."""
     try:
-        return future.result()
+        result = future.result()
     except MistakeInPlanError:
         raise
     except Exception as error:
         description = str(error) if isinstance(error, SplitbrainError) else f"{type(error).__name__}: {error}"
         reason = f"The executor failed: {description}"
         return CaseResult(outcome="infrastructure", reason=reason, is_lost=True, is_worth_keeping=True)
+    # What the worker left in the user's system is now this process's to report.
+    shutdown.leftovers.update(result.leftovers)
+    shutdown.manual_undos.update(result.manual_undos)
+    return result

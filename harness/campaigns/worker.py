@@ -107,7 +107,12 @@ def serve(connection: Connection, on: str) -> None:
             context = WorkerContext(run=run, watchdog=_Watchdog(case, connection), cut_off_by=cut_off_by)
             result = _make_case(case, context)
             if isinstance(result, CaseResult):
-                result = replace(result, reason=redaction.redact(result.reason), leftovers=shutdown.leftovers)
+                result = replace(
+                    result,
+                    reason=redaction.redact(result.reason),
+                    leftovers=shutdown.leftovers,
+                    manual_undos=shutdown.manual_undos,
+                )
             connection.send(result)
 
 

@@ -89,12 +89,12 @@ def main(argv: Sequence[str] | None = None) -> int:
     from splitbrain.harness.base import output, shutdown
 
     shutdown.leftovers.clear()
+    shutdown.manual_undos.clear()
     code = _run_command(arguments, owns_process=owns_process)
-    if not shutdown.leftovers:
-        return code
-    with output.guarding_streams():
-        sys.stderr.write(shutdown.describe_leftovers())
-    return code or 255
+    if messages := shutdown.describe_leftovers():
+        with output.guarding_streams():
+            sys.stderr.write(messages)
+    return 255 if shutdown.leftovers and code == 0 else code
 
 
 def _run_command(arguments: list[str], *, owns_process: bool) -> int:

@@ -21,7 +21,7 @@ from typing import Annotated, Any, Final, Literal, cast
 import msgspec
 
 from splitbrain.harness.base import commands
-from splitbrain.harness.base.redaction import redact
+from splitbrain.harness.base.redaction import redact, redact_report
 from splitbrain.harness.history.op import Op, Version
 from splitbrain.harness.history.repeated_names import find_repeated_name
 
@@ -251,10 +251,10 @@ def complete(op: Op, answer: ProgramAnswer, home: str) -> Op:
     is_result = answer.type == "ok" and op.f in WITH_RESULT
     keeps_argument = op.f in WITHOUT_RESULT or (answer.value is None and not is_result)
     value = op.value if keeps_argument else answer.value
-    completion = op.ok(value, version=answer.version, node=answer.node or home)
+    completion = op.ok(value, version=answer.version, node=redact_report(answer.node) if answer.node else home)
     error = None
     if answer.type != "ok":
-        error = (answer.error or answer.type)[:QUOTE_MAX]
+        error = redact(answer.error or answer.type)[:QUOTE_MAX]
     return msgspec.structs.replace(
         completion, type=answer.type, error=error, token=answer.token, applied=answer.applied
     )

@@ -14,7 +14,6 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
-import logging
 import os
 import re
 import secrets
@@ -25,7 +24,7 @@ from urllib.parse import parse_qsl, unquote
 
 import msgspec
 
-from splitbrain.harness.base import passwords, redaction, registry, shutdown
+from splitbrain.harness.base import output, passwords, redaction, registry, shutdown
 from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError, suggest_name
 from splitbrain.harness.base.ledger import Change, LedgerEntry, fingerprint_variables, undo_leftovers
@@ -349,8 +348,7 @@ class UrlClients(System):
             if self._change is not None and must_remove:
                 self._change.mark_failed(str(error))
                 return
-            message = "If this run has created %s, it is still on the servers: %s"
-            logging.getLogger("servers").warning(message, self.data_name, error)
+            output.warn(f"If this run has created {self.data_name}, it is still on the servers: {error}")
         finally:
             self.servers = self._half_prepared = None
             await self.close_clients()
@@ -408,7 +406,7 @@ def _remove_data_of_earlier_runs(own: LedgerEntry) -> None:
         return msgspec.structs.replace(entry, details=details, commands=own.commands, lacks_credentials=False)
 
     for change in undo_leftovers(is_wanted, amend=amend):
-        logging.getLogger("cleanup").warning("%s", f"Cleaned up {change}.")
+        output.warn(f"Cleaned up {change}.")
 
 
 def _describe(error: Exception) -> str:

@@ -21,9 +21,10 @@ UNSUPPORTED: Final = frozenset({"watch", "poll"})
 def record_key_prefix(cluster: Cluster, prefix: str, *, has_own_client: bool) -> None:
     """Record that a run is about to write keys with this prefix, if any, to a cluster that outlives it."""
     if prefix and cluster.ledger is not None and cluster.outlives_run:
-        name = f"the keys that begin with {prefix} in {' and '.join(cluster.ledger.targets)}"
-        remedy = "delete them" if has_own_client else "delete them, and any table, topic or bucket named splitbrain"
-        cluster.ledger.add(LedgerEntry(MANUAL, name, remedy))
+        remedy = f"delete them from {' and '.join(cluster.ledger.targets)}"
+        if not has_own_client:
+            remedy += ", with the table, topic or bucket named splitbrain if a run has created one"
+        cluster.ledger.add(LedgerEntry(MANUAL, f"keys {prefix}*", remedy))
 
 
 class FreshKeys:

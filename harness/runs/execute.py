@@ -13,7 +13,7 @@ Limits: `execute` must run in the main thread of a process, because it handles C
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -23,7 +23,7 @@ import msgspec
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import redaction, shutdown, system_files
+from splitbrain.harness.base import output, redaction, shutdown, system_files
 from splitbrain.harness.base.errors import BudgetError, HistoryError, SplitbrainError
 from splitbrain.harness.base.ledger import FAULT_KINDS, MANUAL, Ledger, temporary_folder, undo_leftovers
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
@@ -165,7 +165,7 @@ def _run_controller(controller: Controller, processor_limit_s: float | None) -> 
     with logging_to(controller.run.path / "clients.log", warn), limit_processor_time(processor_limit_s) as limit:
         try:
             controller.environment.preflight(controller.system)
-            with _undoing_changes(controller, warn):
+            with _undoing_changes(controller):
                 controller.execute()
         except (UnsupportedWorkloadError, UnreachableClockError) as mistake:
             controller.run.log("failed", reason=str(mistake))
@@ -194,7 +194,7 @@ def _run_controller(controller: Controller, processor_limit_s: float | None) -> 
 
 
 @contextmanager
-def _undoing_changes(controller: Controller, warn: Callable[[str], None]) -> Iterator[None]:
+def _undoing_changes(controller: Controller) -> Iterator[None]:
     """Heal the faults that earlier runs left in the same target, and open the run's ledger.
 
     Raises:
@@ -204,14 +204,14 @@ def _undoing_changes(controller: Controller, warn: Callable[[str], None]) -> Ite
     targets = environment.list_targets(controller.settings)
     if targets:
         for change in undo_leftovers(lambda change: change.entry.kind in FAULT_KINDS and change.affects(targets)):
-            warn(f"Cleaned up {change}.")
+            output.warn(f"Cleaned up {change}.")
     with Ledger(controller.run.run_id, targets) as ledger:
         environment.ledger = ledger
         try:
             yield
         finally:
             for change in ledger.list_changes([MANUAL]):
-                warn(change.describe_manual_undo())
+                shutdown.manual_undos[change.entry.name] = change.entry.remedy
                 controller.run.log("leftover", text=change.describe_manual_undo())
                 if not controller.interrupt_count and not change.failure:  # else `cleanup` reports it once more
                     change.mark_undone()

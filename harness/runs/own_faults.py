@@ -26,7 +26,7 @@ from typing import Final, get_args
 from splitbrain.harness.base import commands, registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, suggest_name
 from splitbrain.harness.base.ledger import Change, LedgerEntry, fingerprint_variables
-from splitbrain.harness.base.shell import ShellCommand
+from splitbrain.harness.base.shell import KILL_SESSION, ShellCommand
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
 from splitbrain.harness.faults.schedule.episodes import EPISODES
 from splitbrain.harness.faults.targets import ClusterView, validate
@@ -267,7 +267,7 @@ async def _run(text: str, deadline_s: float, folder: str | None, *, dies_with_us
     loop = asyncio.get_running_loop()
     with ShellCommand(text, folder) as command, ExitStack() as stack:
         if dies_with_us:
-            watchdog = commands.start_watchdog('kill -s KILL -- "-$1"', str(command.process.pid))
+            watchdog = commands.start_watchdog(KILL_SESSION, str(command.process.pid))
             stack.callback(commands.cancel_watchdog, watchdog)
         while command.process.poll() is None and loop.time() < deadline_s:  # noqa: ASYNC110 - it is no task of ours
             await asyncio.sleep(POLL_S)

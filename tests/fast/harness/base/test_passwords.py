@@ -88,6 +88,10 @@ def test_what_is_no_password_stays(command: str) -> None:
         ("git clone https://<>@host/x", "ghp_abc"),
         ("client db://app:<>@host:5432", "12,ab"),
         ("db --password <>", "./abc123"),
+        ("cloud --access-key <> --node-key node1.pem", "Canary42x"),
+        ("java -Dapp.authToken=<> Main", "Canary42x"),
+        ("PGPASSWORD=${PGPASSWORD:-<>} psql", "swordfish"),
+        ('curl -su app:<> -b "id=<>" host', "swordfish"),
     ],
 )
 def test_an_unusual_password_is_masked(command: str, password: str) -> None:

@@ -54,9 +54,9 @@ def test_a_common_value_is_removed_only_where_a_credential_stands(secret):
 
 def test_only_credentials_are_taken_from_an_environment():
     redaction.add_environment(
-        {"DB_PASS": "first11", "DSN": "db://me@example.com:second22@db", "PWD": "/third33", "TOKEN_FILE": "fourth44"}
+        {"DB_PASS": "first11", "DSN": "db://me@example.com:second22@db", "PWD": "/third33", "TOKEN_FILE": "key4.txt"}
     )
-    assert redact("first11 second22 /third33 fourth44") == "*** *** /third33 fourth44"
+    assert redact("first11 second22 /third33 key4.txt") == "*** *** /third33 key4.txt"
 
 
 @pytest.mark.parametrize("name", ["KAFKA_SSL_KEY_PASSWORD", "NO_REPLY_PASSWORD", "DB_PASSWORD_USER", "SMTPPASS"])

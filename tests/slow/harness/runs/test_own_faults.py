@@ -1,6 +1,7 @@
 """Faults from a plan's own commands: what is proven, what is lifted, what is refused, and what is kept."""
 
 import asyncio
+import os
 
 import pytest
 
@@ -191,3 +192,11 @@ def test_the_output_of_a_command_hides_both_its_own_passwords_and_those_of_the_r
     with ShellCommand("echo hunter2 and $API_TOKEN") as command:
         command.wait(60)
         assert command.describe() == "gave exit status 0: *** and ***"
+
+
+def test_a_command_that_is_cut_short_leaves_no_process_group_behind(tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    with ShellCommand("timeout 60 sh -c 'exec >pipe; sleep 30; echo late'; true"):
+        pipe = (tmp_path / "pipe").open()
+    with pipe:
+        assert pipe.read() == ""

@@ -142,6 +142,7 @@ def test_a_campaign_ends_when_a_fault_cannot_be_lifted(cluster, tmp_path):
     done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, timeout=LIMIT_S)
     assert done.returncode == 255, done.stderr
     assert "May still be in effect: fault mark" in done.stderr
+    assert "Left in place: keys " in done.stderr
     assert (tmp_path / "injected").read_text() == "\n"
     assert len(list(tmp_path.glob("store/etcd*/2*"))) == 1
 
