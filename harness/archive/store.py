@@ -320,10 +320,10 @@ def open_run(path: Path) -> Run:
 
 
 def reject_planted_link(output: Path) -> None:
-    """Raise `UsageError` if an output file that the user named is a symbolic link in a run, a hunt or a store."""
-    if output.is_symlink() and any(
-        output.with_name(name).exists() for name in ("plan.json", "hunt.json", "index.jsonl")
-    ):
+    """Raise `UsageError` if an output file is a link that leads out of a directory with a plan, index or history."""
+    leads_out = not Path(os.path.realpath(output)).is_relative_to(os.path.realpath(output.parent))
+    patterns = ("plan.json", "hunt.json", "index.jsonl", "history.*")
+    if output.is_symlink() and leads_out and any(any(output.parent.glob(pattern)) for pattern in patterns):
         raise UsageError(f"{output} is a symbolic link, and no link in a run directory is followed.")
 
 

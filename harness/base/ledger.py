@@ -302,7 +302,7 @@ def _undo_all(changes: list[Change]) -> Iterator[Change]:
 def _raise_failures(changes: Iterable[Change]) -> None:
     failures = dict.fromkeys(change.failure for change in changes if change.failure)
     if failures:
-        raise UndoError(" ".join([*failures, "`splitbrain cleanup` tries again."]))
+        raise UndoError(" ".join([*failures, "`splitbrain cleanup` tries again, or says how to undo it by hand."]))
 
 
 # ── the leftovers of other processes ─────────────────────────────────────────────────────────────────────────────────

@@ -50,13 +50,13 @@ _VALUE: Final = (
 _GAP: Final = r"(?:[ \t]|\\\n)+"  # between two words, also across a continued line
 _NO_SWITCH: Final = r"(?![\w-]*-no-|--(?:ask|enable|disable|skip|use)-)"  # --no-password and the like take no value
 _MORE_HOSTS: Final = r"(?:\d+|\$?\{\w+\}|\$\w+),[^\s:/@,]+:[\d{$]"  # a port, then another host:port
-RANDOM_LOOKING: Final = r"(?=[\w+=/-]*\d)(?=[\w+=/-]*[A-Za-z])\w[\w+=/-]{7,}"
+_RANDOM: Final = r"(?=[\w+=/-]*\d)(?=[\w+=/-]*[A-Za-z])\w[\w+=/-]{7,}"
 """A value that is unlikely to be a mode, a number or a file."""
 _PLACES: Final = (
     rf"""://[^\s:/@'"]*:(?!{_MORE_HOSTS})(?P<bare>[^\s/'"]+)@""",  # db://app:X@host, but no list of hosts
     # The same with a slash in X, unless that is a port and a path.
     rf"""://[^\s:/@'"]*:(?!{_MORE_HOSTS})(?!(?:\d+|\$?\{{\w+\}}|\$\w+)/)(?P<bare>[^\s@'"]+)@""",
-    r"""(?:https?|nats|rediss?)://(?P<bare>[^\s:/@'",]+)@""",  # https://X@host
+    r"""(?:https?|nats|rediss?|valkeys?)://(?P<bare>[^\s:/@'",]+)@""",  # https://X@host
     r"""oracle:\w+:\w+/(?P<bare>[^\s@'"]+)@""",  # jdbc:oracle:thin:app/X@host
     r"""(?<![\w:/])\w+:(?P<bare>[^\s'"]+)@(?:tcp|unix)\(""",  # app:X@tcp(host), as Go writes it
     rf"(?i:{NAME.pattern}|\bpass)=" + _VALUE,  # PGPASSWORD=X, --password=X, ?password=X
@@ -69,7 +69,7 @@ _PLACES: Final = (
     r"\b(?:mysql|mariadb)[\w-]*(?: [^\n;|&]*?)? -p(?!ort\b)" + _VALUE,  # mysql -pX
     r"\b(?:redis|valkey)-cli(?: [^\n;|&]*?)? -a +" + _VALUE,  # redis-cli -a X
     r"\b(?:mongosh|mongo|cqlsh|sshpass)(?: [^\n;|&]*?)? -p +" + _VALUE,  # mongosh -p X
-    r"""(?i:authorization: *(?>(?:[a-z]+ +)?))(?P<bare>[^\s'"\\]+)""",  # Authorization: Bearer X, or another scheme
+    r"""(?i:authorization[:=] *(?>(?:[a-z]+ +)?))(?P<bare>[^\s'"\\]+)""",  # Authorization: Bearer X, or another scheme
     # In these places, `is_credential_name` decides.
     r"(?m:^[ \t]*(?P<name>[\w-]+): *(?!//)(?>(?:[A-Z][a-z]+ +(?=\S))?)(?P<bare>(?:(?!\$?\{\w+\}).)+)$)",  # a header
     r"""["'](?P<name>[\w-]+): +(?>(?:[A-Z][a-z]+ +)?)(?P<bare>[^\n'"\\$]+)\\?["']""",  # -H 'Name: X'
@@ -78,7 +78,8 @@ _PLACES: Final = (
     r"""[ '"](?P<name>\w[\w.-]*)=(?P<bare>[^\s&'"{]+)&\w""",  # name=X&, the first field of a form
     r""";(?P<name>\w+)=(?P<bare>[^\s;'"{]+)(?![^\s;'"])""",  # ;Name=X, in a connection string
     r""""(?P<name>[\w.-]+)"\s*:\s*(?:(?P<bare>\d{6,})|\["(?P<double>[^"{]+)")""",  # {"name": 123456}, {"name": ["X"]}
-    rf"""(?<![\w-]){_NO_SWITCH}(?P<name>-[\w.-]+)(?:=|{_GAP})['"]?(?P<bare>{RANDOM_LOOKING})(?![^\s'";])""",  # --name X
+    rf"""(?<![\w-]){_NO_SWITCH}(?P<name>-[\w.-]+)(?:=|{_GAP})['"]?(?P<bare>{_RANDOM})(?![^\s'";])""",  # --name X
+    rf"""[=,](?P<name>\w+):(?P<bare>(?={_RANDOM})[^\s,&'"]+)""",  # properties=NAME:X
     r"\$\{(?P<name>\w+):?[-=](?P<bare>[^{}]+)\}",  # ${NAME:-X}
     r"<(?P<name>[\w:.-]+)>(?P<bare>[^<{]+)</",  # <name>X</name>
     r"""["'](?P<name>[\w.-]+)\\?["']\s*:\s*(?=\\?["'](?![^"']*\{\w+\}))""" + _VALUE,  # {"name": "X"}
@@ -121,8 +122,16 @@ def is_credential_name(name: str) -> bool:
     >>> [is_credential_name(name) for name in ("X-Session-Id", "accessToken", "PGPASSWORD", "PASSWORD_FILE", "PWD")]
     [True, True, True, False, False]
     """
-    words = " ".join(re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", name)).lower()
-    return name != "PWD" and re.search(_CREDENTIAL_WORDS, words) is not None and not re.search(_OTHER_WORDS, words)
+    return mentions_credential(name) and not re.search(_OTHER_WORDS, _split_words(name))
+
+
+def mentions_credential(name: str) -> bool:
+    """Whether a name has a word such as "password", even if it seems to be that of something else."""
+    return name != "PWD" and re.search(_CREDENTIAL_WORDS, _split_words(name)) is not None
+
+
+def _split_words(name: str) -> str:
+    return " ".join(re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", name)).lower()
 
 
 def is_distinctive(password: str) -> bool:
@@ -158,7 +167,7 @@ def _find_url_passwords(text: str) -> Iterator[Span]:
 
 def _find_cookies(text: str) -> Iterator[Span]:
     for header in re.finditer(r"""(?i:\bcookie: *|(?:--cookie| -b)[ =]['"]?)([^\n']+)""", text):
-        for cookie in re.finditer(r"""(?:^|; *)[\w.-]+="?([^\s;"]+)""", header[1]):
+        for cookie in re.finditer(r"""(?:^|; *)[^\s;="]+="?([^\s;"]+)""", header[1]):
             if not _NO_PASSWORD.fullmatch(cookie[1]):
                 yield header.start(1) + cookie.start(1), header.start(1) + cookie.end(1)
 

@@ -47,6 +47,10 @@ CONTEXT_LENGTH: Final = 80
 _WORD: Final = r"[A-Z]?[a-z_. /-]+|[A-Z_ -]+|[\d.:/-]+|(?:\w+:)?//[\w.:-]+/?|localhost:\d+"
 """Words, numbers and addresses, which our own files may contain for other reasons."""
 _LONG_PHRASE: Final = r"[A-Za-z -]{20,}"
+_LOCATION: Final = r"(?:\w+:/|[.~]*)/[\w./:-]*|[\w./-]+\.[a-z]+(?::\d+)?"
+"""A URL, a path, or the name of a file or a host."""
+_NEAR_CREDENTIALS: Final = r"(?i)auth|key|token|secret|pass|cookie|session|jwt|header|webhook|_pat\b|://\S*@"
+"""A variable with one of these may hold a credential in a syntax that we do not know."""
 _SEPARATORS: Final = " \t:=>[\\\"'"
 """What may stand between a label and its value, as in `password=`, `"X-Token": "` or `--password `."""
 _NAME_CHARACTERS: Final = f"{string.ascii_letters}{string.digits}_.-"
@@ -192,14 +196,29 @@ def add_text(text: str) -> None:
 def add_environment(variables: Mapping[str, str]) -> None:
     """Register the values of credential-like variables, and the passwords in URLs and connection strings of others."""
     for name, value in variables.items():
-        is_suspect = re.search("(?i)passw|secret|token", name) and re.fullmatch(passwords.RANDOM_LOOKING, value)
-        if (is_suspect or passwords.is_credential_name(name)) and not re.match(
-            r"/(?:run|etc|var|tmp|home|root)/", value
-        ):
+        if _is_credential_variable(name, value):
             add(value, name)
+        elif re.search(_NEAR_CREDENTIALS, f"{name}={value}"):
+            add_random_words(value)
         if re.search("[@=:]|--", value):
             for password in passwords.find_passwords(value):
                 add(password)
+
+
+def _is_credential_variable(name: str, value: str) -> bool:
+    if passwords.is_credential_name(name):
+        return not re.match(r"/(?:run|etc|var|tmp|home|root)/", value)
+    # DB_PASSWORD_SOURCE may say where the password is, or be that of the source. So its value decides.
+    return passwords.mentions_credential(name) and _is_distinctive(value) and not re.fullmatch(_LOCATION, value)
+
+
+def add_random_words(text: str) -> None:
+    """Register what looks generated in a text of unknown syntax. As a guess, it applies to external text only."""
+    for word in re.findall(r"[\w+-]{8,}", text):
+        has_both_cases = word not in (word.lower(), word.upper())
+        if re.search(r"\d", word) and (has_both_cases or re.search(r"[^\W_]{12}", word)) and word not in _secrets:
+            _secrets[word] = _Secret(word)
+            _secrets[word].is_distinctive = False
 
 
 def mark_public(text: str) -> None:

@@ -10,6 +10,7 @@ pipe would stay open as long as any program that it has started.
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import tempfile
@@ -87,5 +88,7 @@ class ShellCommand:
         tail = os.pread(self._output.fileno(), TAIL_BYTES, max(0, size - TAIL_BYTES)).decode(errors="replace")
         redaction.add_text(self._text)  # `cleanup` has no plan that would register them
         redaction.add_environment(os.environ)
+        for name in re.findall(r"\$\{?(\w+)", self._text):
+            redaction.add_random_words(os.environ.get(name, ""))
         last_line = redaction.redact(redaction.redact_command(tail.strip().rpartition("\n")[2]))
         return f"{ending}: {last_line[-QUOTE_MAX:]}" if last_line else ending

@@ -122,6 +122,8 @@ def test_a_stored_plan_says_how_to_supply_its_password() -> None:
         'PUT /{key} {"credentials": ["<>"]}',
         "AccountName=a;AccountKey=<>;Suffix=b",
         "nats://<>@host:4222",
+        "Cookie: a[x]=<>",
+        "mongodb://db/?authMechanismProperties=AWS_SESSION_TOKEN:<>",
         "GET /{key}\nOcp-Apim-Subscription-Key: <>",
         "Cookie: session=<>\nAccept: a",
         "Authorization: Token <>",

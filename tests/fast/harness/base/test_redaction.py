@@ -59,7 +59,7 @@ def test_only_credentials_are_taken_from_an_environment():
     assert redact("first11 second22 /third33 key4.txt") == "*** *** /third33 key4.txt"
 
 
-@pytest.mark.parametrize("name", ["KAFKA_SSL_KEY_PASSWORD", "NO_REPLY_PASSWORD", "DB_PASSWORD_USER", "SMTPPASS"])
+@pytest.mark.parametrize("name", ["KAFKA_SSL_KEY_PASSWORD", "NO_REPLY_PASSWORD", "API_KEY_SERVER", "SMTPPASS"])
 def test_a_variable_is_a_credential_whatever_else_its_name_says(name):
     redaction.add_environment({name: "Canary42x"})
     assert redact("Canary42x") == "***"
@@ -69,6 +69,13 @@ def test_a_variable_is_a_credential_whatever_else_its_name_says(name):
 def test_a_value_that_our_own_files_contain_stays_in_them(value):
     redaction.add(value)
     assert redaction.redact_report(value) == value
+
+
+@pytest.mark.parametrize("variable", ["BASIC_AUTH_USERS=bob:{}", "STRIPE_KEY_LIVE={}", "DB=postgres://app:123/{}@db"])
+def test_a_generated_word_in_an_unknown_syntax_is_removed_from_logs(variable):
+    name, value = variable.format("Canary42x").split("=")
+    redaction.add_environment({name: value, "RELEASE": "Public42x"})
+    assert redact(f"{name}={value} Public42x") == f"{variable.format('***')} Public42x"
 
 
 def test_neither_values_nor_verdicts_are_changed(tmp_path):
