@@ -24,7 +24,8 @@ NAME: Final = re.compile(
 )
 """How the name of an option or a variable ends if it holds a password. etcd's --initial-cluster-token is a name."""
 _CREDENTIAL_WORDS: Final = (
-    r"passw|passphrase|passcode|secret|token|credential|requirepass|masterauth|\b(?:\w*(?<!by)(?<!com)pass|(?!oldpwd)\w*pwd|pw)\b"
+    r"passw|passphrase|passcode|secret|token|credential|requirepass|masterauth"
+    r"|\b(?:\w*(?<!by)(?<!com)pass|(?!oldpwd)\w*pwd|pw)\b"
     r"|(?:api|access|private|master|auth|app|session|license|signing|encryption) ?key"
     # These also begin the names of ordinary settings, such as SESSION_STORE.
     r"|(?:cookie|authorization|authentication|bearer|jwt|csrf|xsrf|signature|sess(?:ion)?id| key"
@@ -88,7 +89,7 @@ _PLACES: Final = (
     # A text that is one URL. No shell reads it, so X may have spaces and quotes.
     rf"\A[\w+.-]+://(?:[^\s:/@]*|[^\s:/]*(?=:[^?]*@)):(?!{_MORE_HOSTS})(?!(?:\d+|\$?\{{\w+\}}|\$\w+)/)(?P<bare>.+)@[^\s@]*\Z",
 )
-"""Where a password X can stand. The patterns stay text: most commands never need them, and compiling takes 10 ms."""
+"""Where a password X can stand. The patterns stay text: most commands never need them, and compiling is slow."""
 _NO_PASSWORD: Final = re.compile(
     r"\$\w+|\$[{(].*|`.*|\{\w+\}"
     r"|true|false|yes|no|on|off|none|trust|simple|strict|weak|required|optional|enabled|disabled",

@@ -44,6 +44,8 @@ COMMON_WORDS: Final = frozenset(
     " answer empty malformed mismatch refused stopped timeout unreachable unsupported".split()
 )
 CONTEXT_LENGTH: Final = 80
+GUESSED_LENGTH_MAX: Final = 2000
+"""A longer variable, such as a file in Base64, would give hundreds of guesses, and each is a pass over every log."""
 _WORD: Final = r"[A-Z]?[a-z_. /-]+|[A-Z_ -]+|[\d.:/-]+|(?:\w+:)?//[\w.:-]+/?|localhost:\d+"
 """Words, numbers and addresses, which our own files may contain for other reasons."""
 _LONG_PHRASE: Final = r"[A-Za-z -]{20,}"
@@ -198,8 +200,8 @@ def add_environment(variables: Mapping[str, str]) -> None:
     for name, value in variables.items():
         if _is_credential_variable(name, value):
             add(value, name)
-        elif re.search(_NEAR_CREDENTIALS, f"{name}={value}"):
-            add_random_words(value)
+        elif len(value) <= GUESSED_LENGTH_MAX and re.search(_NEAR_CREDENTIALS, f"{name}={value}"):
+            _add_random_words(value)
         if re.search("[@=:]|--", value):
             for password in passwords.find_passwords(value):
                 add(password)
@@ -212,7 +214,7 @@ def _is_credential_variable(name: str, value: str) -> bool:
     return passwords.mentions_credential(name) and _is_distinctive(value) and not re.fullmatch(_LOCATION, value)
 
 
-def add_random_words(text: str) -> None:
+def _add_random_words(text: str) -> None:
     """Register what looks generated in a text of unknown syntax. As a guess, it applies to external text only."""
     for word in re.findall(r"[\w+-]{8,}", text):
         has_both_cases = word not in (word.lower(), word.upper())

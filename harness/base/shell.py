@@ -10,7 +10,6 @@ pipe would stay open as long as any program that it has started.
 from __future__ import annotations
 
 import os
-import re
 import signal
 import subprocess
 import tempfile
@@ -40,12 +39,14 @@ class ShellCommand:
 
     Args:
         folder: Its working directory; None for that of this process.
+        quotes_output: Whether `describe` includes the last line that it printed.
 
     Raises:
         InfrastructureError: On entry, if no shell can be started there.
     """
 
-    def __init__(self, text: str, folder: str | None = None) -> None:
+    def __init__(self, text: str, folder: str | None = None, *, quotes_output: bool = True) -> None:
+        self._quotes_output = quotes_output
         self._text = text
         self._folder = folder
 
@@ -84,11 +85,9 @@ class ShellCommand:
         """Say how it ended, as in "gave exit status 1: no such pod". Passwords are masked."""
         status = self.process.poll()
         ending = "did not end in time" if status is None else f"gave exit status {status}"
+        if not self._quotes_output:
+            return ending
         size = os.fstat(self._output.fileno()).st_size
         tail = os.pread(self._output.fileno(), TAIL_BYTES, max(0, size - TAIL_BYTES)).decode(errors="replace")
-        redaction.add_text(self._text)  # `cleanup` has no plan that would register them
-        redaction.add_environment(os.environ)
-        for name in re.findall(r"\$\{?(\w+)", self._text):
-            redaction.add_random_words(os.environ.get(name, ""))
         last_line = redaction.redact(redaction.redact_command(tail.strip().rpartition("\n")[2]))
         return f"{ending}: {last_line[-QUOTE_MAX:]}" if last_line else ending

@@ -14,16 +14,19 @@ The lifting command is written to the ledger before the fault is injected, and r
 from __future__ import annotations
 
 import asyncio
-import os
 import re
+import secrets
 import shlex
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final, get_args
 
-from splitbrain.harness.base import commands, registry
+import msgspec
+
+from splitbrain.harness.base import clock, commands, output, registry, shutdown
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, suggest_name
 from splitbrain.harness.base.ledger import Change, LedgerEntry, fingerprint_variables
 from splitbrain.harness.base.shell import KILL_SESSION, ShellCommand
@@ -44,6 +47,12 @@ PROOF_POLL_S: Final = 0.2
 TIMEOUT_S_MAX: Final = 3600.0
 CANNOT_RUN: Final = (126, 127)
 """The exit statuses of a shell that cannot find or start a program."""
+CANCELLED_INJECT_S: Final = 1.5
+"""How long `inject` may go on after the run was cancelled."""
+LATE_EFFECT_S_MAX: Final = 30.0
+"""How long after its start a killed `inject` may still take effect. Its work may go on elsewhere, as with `ssh`."""
+THIS_PROCESS: Final = secrets.token_hex(8)
+"""Unlike a process id, this differs between two containers."""
 TARGET_VARIABLES: Final = ("KUBECONFIG", "DOCKER_HOST", "DOCKER_CONTEXT", "COMPOSE_PROJECT_NAME", "AWS_PROFILE")
 """Variables that choose the system on which common tools act, although no command names them."""
 SPARES_SERVERS: Final = ("cuts", "degrades", "pauses", "shifts clocks", "disturbs clients")
@@ -143,8 +152,7 @@ class CommandFault:
     async def inject(self, nodes: Nodes) -> Evidence:
         own = self._own
         deadline_s = asyncio.get_running_loop().time() + own.timeout_s
-        self._record_changes(nodes)
-        if failure := await _run_all(self._fill(own.inject, nodes), deadline_s):
+        if failure := await self._record_and_inject(nodes, deadline_s):
             self._has_failed_to_inject = True
             return Evidence(f"`inject` {failure}", proven=False)
         if not own.prove:
@@ -185,22 +193,41 @@ class CommandFault:
         chosen = [members[node] for node in nodes] or members.nodes[:1]
         return list(dict.fromkeys(fill_placeholders(command, node, members.nodes) for node in chosen))
 
-    def _record_changes(self, nodes: Nodes) -> None:
-        """Add one entry for each distinct lifting command, with the proofs of the nodes that it heals."""
-        own = self._own
+    async def _record_and_inject(self, nodes: Nodes, deadline_s: float) -> str:
+        """Run `inject`, and return as `_run_all` does. Until it ends, the ledger also has a second, delayed `lift`."""
         ledger = self._context.cluster.ledger
         assert ledger is not None
+        entries = list(self._build_entries(nodes))
+        delay = {"not_before": str(clock.utc_now().timestamp() + min(self._own.timeout_s, LATE_EFFECT_S_MAX))}
+        name = f"{self._context.kind} (its interrupted `inject`)"
+        delayed = [
+            ledger.add(msgspec.structs.replace(each, name=name, details=each.details | delay)) for each in entries
+        ]
+        self._changes = [ledger.add(entry) for entry in entries]
+        injecting = asyncio.create_task(_run_all(self._fill(self._own.inject, nodes), deadline_s))
+        try:
+            return await asyncio.shield(injecting)
+        finally:
+            await asyncio.wait([injecting], timeout=CANCELLED_INJECT_S)
+            if injecting.done():
+                for change in delayed:
+                    change.mark_undone()
+            else:
+                injecting.cancel()
+                await asyncio.wait([injecting])
+
+    def _build_entries(self, nodes: Nodes) -> Iterator[LedgerEntry]:
+        """Yield one entry for each distinct lifting command, with the proofs of the nodes that it heals."""
+        own = self._own
         folder = str(Path.cwd())
         variables = fingerprint_variables(f"{own.lift}\n{own.prove}", TARGET_VARIABLES)
-        details = {"folder": folder, "timeout_s": str(own.timeout_s), "pid": str(os.getpid())}
+        details = {"folder": folder, "timeout_s": str(own.timeout_s), "process": THIS_PROCESS}
         for lift in self._fill(own.lift, nodes):
             healed = [node for node in nodes if self._fill(own.lift, [node]) == [lift]]
             proofs = self._fill(own.prove, healed) if own.prove else []
             texts = {"lift": lift} | {f"prove {number}": proof for number, proof in enumerate(proofs)}
             remedy = f"cd {shlex.quote(folder)} && {lift}"
-            self._changes.append(
-                ledger.add(LedgerEntry("fault", self._context.kind, remedy, details, texts, variables))
-            )
+            yield LedgerEntry("fault", self._context.kind, remedy, details, texts, variables)
 
 
 def lift_fault(entry: LedgerEntry) -> bool:
@@ -209,33 +236,50 @@ def lift_fault(entry: LedgerEntry) -> bool:
     Raises:
         InfrastructureError: The fault may still be in effect.
     """
+    is_second_lift = "not_before" in entry.details
+    if is_second_lift:
+        _wait_for_late_effect(float(entry.details["not_before"]) - clock.utc_now().timestamp())
+    is_own_run = entry.details["process"] == THIS_PROCESS
     # In the run itself, a `prove` that cannot start is a mistake in the plan, which its report names. Elsewhere, it
     # shows that a tool is missing, which `lift` may need too.
-    in_effect = (0,) if entry.details["pid"] == str(os.getpid()) else (0, *CANNOT_RUN)
+    in_effect = (0,) if is_own_run else (0, *CANNOT_RUN)
     lift, *proofs = entry.commands.values()
-    folder = entry.details["folder"]
+    # Only the run itself knows the secrets that the commands may print.
+    shell = partial(ShellCommand, folder=entry.details["folder"], quotes_output=is_own_run)
     timeout_s = float(entry.details["timeout_s"])
 
     async def run_commands() -> None:
         deadline_s = asyncio.get_running_loop().time() + timeout_s
-        status, description = await _run(lift, deadline_s, folder, dies_with_us=False)
-        if status != 0:
+        status, description = await _run(shell(lift), deadline_s, dies_with_us=False)
+        if status != 0 and not is_second_lift:  # that one usually finds nothing to undo
             raise InfrastructureError(f"`lift` {description}.")
-        if failure := await _await_proofs(proofs, deadline_s, lambda status: status not in in_effect, folder):
+        if failure := await _await_proofs(proofs, deadline_s, lambda status: status not in in_effect, shell):
             raise InfrastructureError(f"`lift` succeeded, but after {timeout_s:g} s `prove` {failure}.")
 
     asyncio.run(run_commands())
-    return True
+    return not is_second_lift
+
+
+def _wait_for_late_effect(seconds: float) -> None:
+    reason = f"`inject` was killed, and may still take effect in the next {seconds:.0f} s."
+    if seconds > shutdown.get_time_left_s() / 2:
+        raise InfrastructureError(reason)
+    if seconds > 0:
+        output.warn(f"{reason} `lift` runs again then.")
+        clock.sleep_s(seconds)
 
 
 async def _run_all(texts: list[str], deadline_s: float) -> str:
     """Run commands side by side, and say how the first one failed; "" if all succeeded."""
-    results = await asyncio.gather(*(_run(text, deadline_s, None, dies_with_us=True) for text in texts))
+    results = await asyncio.gather(*(_run(ShellCommand(text), deadline_s, dies_with_us=True) for text in texts))
     return next((description for status, description in results if status != 0), "")
 
 
 async def _await_proofs(
-    texts: list[str], deadline_s: float, is_expected: Callable[[int], bool], folder: str | None = None
+    texts: list[str],
+    deadline_s: float,
+    is_expected: Callable[[int], bool],
+    shell: Callable[[str], ShellCommand] = ShellCommand,
 ) -> str:
     """Repeat each command until its exit status is the expected one. Say how one ended instead; "" if none did."""
     loop = asyncio.get_running_loop()
@@ -243,7 +287,7 @@ async def _await_proofs(
     async def repeat(text: str) -> str:
         last_description = ""
         while True:
-            status, description = await _run(text, deadline_s, folder, dies_with_us=True)
+            status, description = await _run(shell(text), deadline_s, dies_with_us=True)
             if status is None:
                 return last_description or description
             if is_expected(status):
@@ -257,15 +301,14 @@ async def _await_proofs(
     return next(filter(None, failures), "")
 
 
-async def _run(text: str, deadline_s: float, folder: str | None, *, dies_with_us: bool) -> tuple[int | None, str]:
+async def _run(command: ShellCommand, deadline_s: float, *, dies_with_us: bool) -> tuple[int | None, str]:
     """Return a command's exit status, or None if it was killed at the deadline, and a clause about its end.
 
     Args:
-        folder: Its working directory; None for that of this process.
         dies_with_us: Whether it is killed if this process is. An injection must not finish after `cleanup` has run.
     """
     loop = asyncio.get_running_loop()
-    with ShellCommand(text, folder) as command, ExitStack() as stack:
+    with command, ExitStack() as stack:
         if dies_with_us:
             watchdog = commands.start_watchdog(KILL_SESSION, str(command.process.pid))
             stack.callback(commands.cancel_watchdog, watchdog)

@@ -6,7 +6,6 @@ import os
 import pytest
 
 from splitbrain.harness.archive import trust
-from splitbrain.harness.base import redaction
 from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.base.ledger import Ledger
 from splitbrain.harness.base.shell import ShellCommand
@@ -186,12 +185,27 @@ def test_a_mistake_is_refused_before_anything_runs(fields, reason):
     assert reason in str(refusal.value)
 
 
-def test_the_output_of_a_command_hides_both_its_own_passwords_and_those_of_the_run(monkeypatch):
-    monkeypatch.setenv("API_TOKEN", "swordfish")
-    redaction.add("hunter2")
-    with ShellCommand("echo hunter2 and $API_TOKEN") as command:
-        command.wait(60)
-        assert command.describe() == "gave exit status 0: *** and ***"
+def test_cleanup_quotes_no_output_because_it_does_not_know_the_secrets_of_the_run(monkeypatch):
+    with pytest.raises(InfrastructureError, match="exit status 1: printed"):
+        perform(["start"], lift="echo printed; false")
+    monkeypatch.setattr("splitbrain.harness.runs.own_faults.THIS_PROCESS", "another")
+    with pytest.raises(InfrastructureError, match=r"exit status 1\. "):
+        remove_leftovers("marks")
+
+
+def test_a_killed_injection_that_takes_effect_later_is_lifted_again(tmp_path, monkeypatch):
+    perform(["start"], inject="cat state/*/marks-*.jsonl >killed # {node}", prove="")
+    (tmp_path / "killed").rename(tmp_path / "state" / "splitbrain" / "marks-00.jsonl")
+    waits = []
+
+    def take_effect(seconds):
+        waits.append(seconds)
+        (tmp_path / "n2").touch()
+
+    monkeypatch.setattr("splitbrain.harness.base.clock.sleep_s", take_effect)
+    assert remove_leftovers("marks") == ["fault mark, of the run marks"]
+    assert len(waits) == 1
+    assert not (tmp_path / "n2").exists()
 
 
 def test_a_command_that_is_cut_short_leaves_no_process_group_behind(tmp_path):
