@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import lru_cache
 from typing import Final
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 Span = tuple[int, int]
 """The start and the end of a part of a text."""
@@ -132,7 +132,7 @@ def mentions_credential(name: str) -> bool:
 
 
 def _split_words(name: str) -> str:
-    return " ".join(re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", name)).lower()
+    return " ".join(re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", unquote(name))).lower()
 
 
 def is_distinctive(password: str) -> bool:

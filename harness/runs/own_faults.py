@@ -49,8 +49,9 @@ CANNOT_RUN: Final = (126, 127)
 """The exit statuses of a shell that cannot find or start a program."""
 CANCELLED_INJECT_S: Final = 1.5
 """How long `inject` may go on after the run was cancelled."""
-LATE_EFFECT_S_MAX: Final = 30.0
-"""How long after its start a killed `inject` may still take effect. Its work may go on elsewhere, as with `ssh`."""
+LATE_EFFECT_S: Final = 10.0
+"""How long after its deadline a killed `inject` may take effect. Its work may go on elsewhere, as with `ssh`."""
+LATE_WAIT_S_MAX: Final = 30.0
 THIS_PROCESS: Final = secrets.token_hex(8)
 """Unlike a process id, this differs between two containers."""
 TARGET_VARIABLES: Final = ("KUBECONFIG", "DOCKER_HOST", "DOCKER_CONTEXT", "COMPOSE_PROJECT_NAME", "AWS_PROFILE")
@@ -131,7 +132,6 @@ class CommandFault:
         self._members = context.cluster.members
         self._own = context.plan.list_own_faults()[context.kind]
         self._changes: list[Change] = []
-        self._has_failed_to_inject = False
 
     def choose_targets(self) -> Nodes:
         """Return the nodes to hit; none if the command is the same for all, and the plan does not say whom it hits."""
@@ -153,7 +153,6 @@ class CommandFault:
         own = self._own
         deadline_s = asyncio.get_running_loop().time() + own.timeout_s
         if failure := await self._record_and_inject(nodes, deadline_s):
-            self._has_failed_to_inject = True
             return Evidence(f"`inject` {failure}", proven=False)
         if not own.prove:
             text = "`inject` succeeded; the plan has no `prove`"
@@ -167,25 +166,10 @@ class CommandFault:
 
         The commands run on threads, so cancelling the run does not cut them short.
         """
-        results = await asyncio.gather(
-            *(asyncio.to_thread(each.undo) for each in self._changes), return_exceptions=True
-        )
-        if errors := [result for result in results if isinstance(result, BaseException)]:
-            if not await self._never_took_effect(nodes):
-                raise errors[0]
-            for change in self._changes:
-                change.mark_undone()
-            return Evidence("`inject`, `lift` and `prove` all failed, so there was nothing to heal", proven=True)
+        await asyncio.gather(*(asyncio.to_thread(change.undo) for change in self._changes))
         if not self._own.prove:
             return Evidence("`lift` succeeded", proven=True)
         return Evidence("`lift` succeeded, and `prove` no longer does", proven=True)
-
-    async def _never_took_effect(self, nodes: Nodes) -> bool:
-        """A command such as `iptables -D` fails if there is nothing to undo."""
-        if not self._has_failed_to_inject or not self._own.prove:
-            return False
-        deadline_s = asyncio.get_running_loop().time() + self._own.timeout_s
-        return not await _await_proofs(self._fill(self._own.prove, nodes), deadline_s, lambda status: status != 0)
 
     def _fill(self, command: str, nodes: Nodes) -> list[str]:
         """Return the command for each of these nodes, without repetitions. Without nodes, return that of the first."""
@@ -198,7 +182,7 @@ class CommandFault:
         ledger = self._context.cluster.ledger
         assert ledger is not None
         entries = list(self._build_entries(nodes))
-        delay = {"not_before": str(clock.utc_now().timestamp() + min(self._own.timeout_s, LATE_EFFECT_S_MAX))}
+        delay = {"not_before": str(clock.utc_now().timestamp() + self._own.timeout_s + LATE_EFFECT_S)}
         name = f"{self._context.kind} (its interrupted `inject`)"
         delayed = [
             ledger.add(msgspec.structs.replace(each, name=name, details=each.details | delay)) for each in entries
@@ -209,7 +193,7 @@ class CommandFault:
             return await asyncio.shield(injecting)
         finally:
             await asyncio.wait([injecting], timeout=CANCELLED_INJECT_S)
-            if injecting.done():
+            if injecting.done() and asyncio.get_running_loop().time() < deadline_s:
                 for change in delayed:
                     change.mark_undone()
             else:
@@ -238,7 +222,7 @@ def lift_fault(entry: LedgerEntry) -> bool:
     """
     is_second_lift = "not_before" in entry.details
     if is_second_lift:
-        _wait_for_late_effect(float(entry.details["not_before"]) - clock.utc_now().timestamp())
+        _wait_for_late_effect(float(entry.details["not_before"]))
     is_own_run = entry.details["process"] == THIS_PROCESS
     # In the run itself, a `prove` that cannot start is a mistake in the plan, which its report names. Elsewhere, it
     # shows that a tool is missing, which `lift` may need too.
@@ -251,7 +235,7 @@ def lift_fault(entry: LedgerEntry) -> bool:
     async def run_commands() -> None:
         deadline_s = asyncio.get_running_loop().time() + timeout_s
         status, description = await _run(shell(lift), deadline_s, dies_with_us=False)
-        if status != 0 and not is_second_lift:  # that one usually finds nothing to undo
+        if status != 0:
             raise InfrastructureError(f"`lift` {description}.")
         if failure := await _await_proofs(proofs, deadline_s, lambda status: status not in in_effect, shell):
             raise InfrastructureError(f"`lift` succeeded, but after {timeout_s:g} s `prove` {failure}.")
@@ -260,7 +244,8 @@ def lift_fault(entry: LedgerEntry) -> bool:
     return not is_second_lift
 
 
-def _wait_for_late_effect(seconds: float) -> None:
+def _wait_for_late_effect(until_unix_s: float) -> None:
+    seconds = min(until_unix_s - clock.utc_now().timestamp(), LATE_WAIT_S_MAX)
     reason = f"`inject` was killed, and may still take effect in the next {seconds:.0f} s."
     if seconds > shutdown.get_time_left_s() / 2:
         raise InfrastructureError(reason)

@@ -123,6 +123,7 @@ def test_a_stored_plan_says_how_to_supply_its_password() -> None:
         "AccountName=a;AccountKey=<>;Suffix=b",
         "nats://<>@host:4222",
         "Cookie: a[x]=<>",
+        "GET /{key}?api%5Bkey%5D=<>",
         "mongodb://db/?authMechanismProperties=AWS_SESSION_TOKEN:<>",
         "GET /{key}\nOcp-Apim-Subscription-Key: <>",
         "Cookie: session=<>\nAccept: a",

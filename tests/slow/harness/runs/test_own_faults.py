@@ -29,6 +29,7 @@ RUNNING = {"system": "etcd", "on": "running", "options": {"addresses": "127.0.0.
 @pytest.fixture(autouse=True)
 def _in_a_folder_of_its_own(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("splitbrain.harness.runs.own_faults.LATE_EFFECT_S", 0.0)
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
 
 
@@ -102,9 +103,15 @@ def test_a_fault_that_cannot_be_lifted_is_left_to_cleanup(tmp_path, monkeypatch)
     assert remove_leftovers("marks") == []
 
 
-def test_a_fault_that_never_took_effect_is_no_leftover():
-    start, stop = perform(["start", "stop"], inject="false {node}", lift="rm {node}")
-    assert (start.value["proven"], stop.type) == (False, "ok")
+def test_a_fault_stays_in_the_ledger_if_every_command_fails():
+    with pytest.raises(InfrastructureError, match="Cannot undo fault mark"):
+        perform(["start", "stop"], inject="exit 255", lift="exit 255", prove="exit 255")
+
+
+@pytest.mark.real_time
+def test_an_injection_that_timed_out_is_lifted_twice(tmp_path):
+    perform(["start", "stop"], inject="sleep 100", lift="echo >>lifts", prove="", timeout_s=1)
+    assert (tmp_path / "lifts").read_text() == "\n\n"
 
 
 def test_nothing_is_injected_after_a_lift_has_failed(tmp_path):
