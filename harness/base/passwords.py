@@ -58,6 +58,8 @@ _PLACES: Final = (
     # The same with a slash in X, unless that is a port and a path.
     rf"""://[^\s:/@'"]*:(?!{_MORE_HOSTS})(?!(?:\d+|\$?\{{\w+\}}|\$\w+)/)(?P<bare>[^\s@'"]+)@""",
     r"""(?:https?|nats|rediss?|valkeys?)://(?P<bare>[^\s:/@'",]+)@""",  # https://X@host
+    r"""(?:https?://|(?<!\S)(?:-u|--user) ['"]?)(?P<bare>[^\s:/@'"]{8,}):(?![^\s@'"])""",  # https://X:@host, -u X:
+    rf"https?://(?=[\w-]{{16}})(?P<bare>{_RANDOM}):[^\s/@]+@",  # https://X:x-oauth-basic@host
     r"""oracle:\w+:\w+/(?P<bare>[^\s@'"]+)@""",  # jdbc:oracle:thin:app/X@host
     r"""(?<![\w:/])\w+:(?P<bare>[^\s'"]+)@(?:tcp|unix)\(""",  # app:X@tcp(host), as Go writes it
     rf"(?i:{NAME.pattern}|\bpass)=" + _VALUE,  # PGPASSWORD=X, --password=X, ?password=X
@@ -148,7 +150,7 @@ def is_distinctive(password: str) -> bool:
 
 def _find_spans(text: str) -> list[Span]:
     """Return (start, end) of each password in a text without choices, from left to right and without overlaps."""
-    spans = [*_find_url_passwords(text), *_find_cookies(text)]
+    spans = [*_find_url_passwords(text), *_find_query_passwords(text), *_find_cookies(text)]
     for place in _PLACES:
         for match in re.finditer(place, text):
             if _is_password(match):
@@ -164,6 +166,14 @@ def _find_url_passwords(text: str) -> Iterator[Span]:
             if url.password and not _NO_PASSWORD.fullmatch(url.password) and not re.match(_MORE_HOSTS, url.password):
                 start = match.start() + len(f"//{url.username}:")
                 yield start, start + len(url.password)
+
+
+def _find_query_passwords(text: str) -> Iterator[Span]:
+    """No shell reads a text that is one URL or one request, so only & ends the value of a parameter."""
+    if target := re.match(r"[\w+.-]+://\S+|[A-Z]+ +/\S*", text):
+        for match in re.finditer(r"[?&](?P<name>[^=&?]+)=(?P<bare>[^&]+)", target[0]):
+            if _is_password(match) and not re.search(r"\{(?:key|value|old|id)\}|\$\{", match["bare"]):
+                yield match.span("bare")
 
 
 def _find_cookies(text: str) -> Iterator[Span]:

@@ -43,6 +43,8 @@ COMMON_WORDS: Final = frozenset(
     # Our own error codes.
     " answer empty malformed mismatch refused stopped timeout unreachable unsupported".split()
 )
+LONG_WORD: Final = 12
+"""A word of this length is not part of another by chance."""
 CONTEXT_LENGTH: Final = 80
 GUESSED_LENGTH_MAX: Final = 2000
 """A longer variable, such as a file in Base64, would give hundreds of guesses, and each is a pass over every log."""
@@ -53,6 +55,7 @@ _LOCATION: Final = r"(?:\w+:/|[.~]*)/[\w./:-]*|[\w./-]+\.[a-z]+(?::\d+)?"
 """A URL, a path, or the name of a file or a host."""
 _NEAR_CREDENTIALS: Final = r"(?i)auth|key|token|secret|pass|cookie|session|jwt|header|webhook|_pat\b|://\S*@"
 """A variable with one of these may hold a credential in a syntax that we do not know."""
+_COLOUR: Final = re.compile(r"\x1b\[[\d;]*m")
 _SEPARATORS: Final = " \t:=>[\\\"'"
 """What may stand between a label and its value, as in `password=`, `"X-Token": "` or `--password `."""
 _NAME_CHARACTERS: Final = f"{string.ascii_letters}{string.digits}_.-"
@@ -91,7 +94,9 @@ class _Secret:
 
     def _is_meant(self, text: str, start: int, end: int) -> bool:
         """Whether an occurrence of a word or a number is the secret."""
-        before = text[max(0, start - CONTEXT_LENGTH) : start]
+        if end - start >= LONG_WORD and not self.is_common:
+            return True
+        before = _COLOUR.sub("", text[max(0, start - CONTEXT_LENGTH) : start])
         after = text[end : end + 1]
         if after.isalnum():
             return False

@@ -58,6 +58,8 @@ NOT_ALLOWED: Final = re.compile(
     re.IGNORECASE,
 )
 """Errors that waiting rarely cures."""
+NOTHING_CREATED: Final = re.compile(rf"{NOT_ALLOWED.pattern}|refused|read.?only|not support", re.IGNORECASE)
+"""The errors of `prepare` that are definite. After any other, such as a timeout, the data may exist."""
 NOT_ALLOWED_S: Final = 8.0
 """How long such an error may last. A server that is new may still be creating its accounts."""
 RETRY_S: Final = 0.2
@@ -211,6 +213,7 @@ class UrlClients(System):
         self._half_prepared: Cluster | None = None  # where `prepare` has failed, perhaps after it created something
         self._url_text = insert_values(str(options.get(CLIENT.name, "")))
         self._change: Change | None = None
+        self._may_have_created = False
         self._has_reported_role = False
 
     # ── what a protocol implements ───────────────────────────────────────────────────────────────────────────────────
@@ -307,6 +310,7 @@ class UrlClients(System):
                 raise
             except Exception as error:  # a driver may raise anything
                 reason = _describe(error)
+                self._may_have_created |= NOTHING_CREATED.search(reason) is None
                 is_refused = NOT_ALLOWED.search(reason) is not None
                 give_up_s = min(give_up_s, loop.time() + NOT_ALLOWED_S) if is_refused else deadline_s
                 if loop.time() >= give_up_s:
@@ -339,8 +343,8 @@ class UrlClients(System):
     async def end_run(self, *, removes: bool) -> None:
         """Remove the run's data if asked to, and close what the clients share."""
         servers = self.servers or self._half_prepared
-        # If the set-up failed, removal is best effort: there is probably no data, and `cleanup` would fail alike.
-        must_remove = self._change is not None and self.servers is not None
+        # If the servers refused every attempt, removal is best effort, since `cleanup` would be refused too.
+        must_remove = self._change is not None and (self.servers is not None or self._may_have_created)
         try:
             if removes and servers is not None:
                 await self.remove_data(self._fill_in_url(servers), retries=must_remove)

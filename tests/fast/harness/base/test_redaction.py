@@ -78,6 +78,13 @@ def test_a_generated_word_in_an_unknown_syntax_is_removed_from_logs(variable):
     assert redact(f"{name}={value} Public42x") == f"{variable.format('***')} Public42x"
 
 
+@pytest.mark.parametrize("secret", ["postgres", "swordfish", "correct_horse_battery"])
+def test_colours_do_not_hide_a_secret(secret):
+    redaction.add(secret)
+    line = "\x1b[36mpassword\x1b[0m=\x1b[35m{}\x1b[0m"
+    assert redact(line.format(secret)) == line.format("***")
+
+
 def test_neither_values_nor_verdicts_are_changed(tmp_path):
     for secret in ("Canary42x", "mismatch", "violation", "12345678"):
         redaction.add(secret)

@@ -6,13 +6,15 @@ import asyncio
 import math
 import shlex
 from base64 import b64encode
+from contextlib import suppress
 from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 from redis import exceptions
 
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError, PluginImportError, SetupError
+from splitbrain.harness.base.errors import PlanError, PluginImportError, SetupError, UndoError
+from splitbrain.harness.base.ledger import Ledger, list_leftovers
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.cli.plan_arguments import parse
 from splitbrain.harness.history.op import Op
@@ -227,3 +229,17 @@ def test_a_hunt_expects_snapshots_only_if_the_clients_ask_for_them(scheme: str, 
 def test_other_clients_hide_no_method_of_the_system(client: str) -> None:
     system = resolve({"nemesis": (), "options": {"server": "true", "client": client}}).system
     assert not [name for name, value in vars(system).items() if callable(value)]
+
+
+@pytest.mark.parametrize(("error", "is_kept"), [(TimeoutError(), True), (OSError("permission denied"), False)])
+def test_data_stays_in_the_ledger_unless_its_creation_definitely_failed(error, is_kept, monkeypatch, tmp_path) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    monkeypatch.setattr(client_urls, "REMOVE_S", 0)
+    clients = find_url_clients({"client": "redis://{host}:{port}"})
+    clients.prepare = clients.remove = AsyncMock(side_effect=error)
+    with suppress(UndoError), Ledger("r1", ["db"]) as ledger:
+        monkeypatch.setattr(CLUSTER, "ledger", ledger)
+        with pytest.raises(SetupError):
+            asyncio.run(clients.begin_run(CLUSTER, {}, deadline_s=0))
+        asyncio.run(clients.end_run(removes=True))
+    assert any(clients.data_name in change.entry.name for change in list_leftovers()) == is_kept
