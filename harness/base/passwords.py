@@ -76,7 +76,6 @@ _PLACES: Final = (
     # In these places, `is_credential_name` decides.
     r"(?m:^[ \t]*(?P<name>[\w-]+): *(?!//)(?>(?:[A-Z][a-z]+ +(?=\S))?)(?P<bare>(?:(?!\$?\{\w+\}).)+)$)",  # a header
     r"""["'](?P<name>[\w-]+): +(?>(?:[A-Z][a-z]+ +)?)(?P<bare>[^\n'"\\$]+)\\?["']""",  # -H 'Name: X'
-    r"(?m:^[ \t]*(?P<name>[\w-]+): *(?P<bare>[^\s${]{8,})\$?\{)",  # a header that goes on with a placeholder
     r"""[?&](?P<name>[\w.%\[\]-]+)=(?P<bare>[^\s&'"{]+)(?![^\s&'"])""",  # ?name=X
     r"""[ '"](?P<name>\w[\w.-]*)=(?P<bare>[^\s&'"{]+)&\w""",  # name=X&, the first field of a form
     r""";(?P<name>\w+)=(?P<bare>[^\s;'"{]+)(?![^\s;'"])""",  # ;Name=X, in a connection string
@@ -150,7 +149,12 @@ def is_distinctive(password: str) -> bool:
 
 def _find_spans(text: str) -> list[Span]:
     """Return (start, end) of each password in a text without choices, from left to right and without overlaps."""
-    spans = [*_find_url_passwords(text), *_find_query_passwords(text), *_find_cookies(text)]
+    spans = [
+        *_find_url_passwords(text),
+        *_find_query_passwords(text),
+        *_find_cookies(text),
+        *_find_beside_placeholders(text),
+    ]
     for place in _PLACES:
         for match in re.finditer(place, text):
             if _is_password(match):
@@ -170,10 +174,20 @@ def _find_url_passwords(text: str) -> Iterator[Span]:
 
 def _find_query_passwords(text: str) -> Iterator[Span]:
     """No shell reads a text that is one URL or one request, so only & ends the value of a parameter."""
-    if target := re.match(r"[\w+.-]+://\S+|[A-Z]+ +/\S*", text):
+    if target := re.match(r"[\w+.-]+://.+|[A-Z]+ +/\S*", text):
         for match in re.finditer(r"[?&](?P<name>[^=&?]+)=(?P<bare>[^&]+)", target[0]):
             if _is_password(match) and not re.search(r"\{(?:key|value|old|id)\}|\$\{", match["bare"]):
                 yield match.span("bare")
+
+
+def _find_beside_placeholders(text: str) -> Iterator[Span]:
+    """Find the literal parts of a credential such as `${ID}:X`, in a header or a parameter."""
+    for place in (r"(?m)^[ \t]*([\w-]+): *(.*\{\w+\}.*)", r"[?&]([^\s=&?]+)=([^\s&]*\{\w+\}[^\s&]*)"):
+        for match in re.finditer(place, text):
+            if is_credential_name(match[1]) and match[1].lower() != "cookie":
+                for part in re.finditer(r"\$?\{\w+\}|(\w[^\s${]{7,})", match[2]):
+                    if part[1] and re.search(r"\d|\w{12}", part[1]):
+                        yield match.start(2) + part.start(), match.start(2) + part.end()
 
 
 def _find_cookies(text: str) -> Iterator[Span]:

@@ -207,6 +207,9 @@ def add_environment(variables: Mapping[str, str]) -> None:
             add(value, name)
         elif len(value) <= GUESSED_LENGTH_MAX and re.search(_NEAR_CREDENTIALS, f"{name}={value}"):
             _add_random_words(value)
+        # No shell reads these values, so a password may also look like a variable or a port.
+        if url := re.fullmatch(r"[\w+.:-]+://[^\s:/]*:(\S+)@[^\s@]*", value):
+            add(url[1])
         if re.search("[@=:]|--", value):
             for password in passwords.find_passwords(value):
                 add(password)
@@ -214,7 +217,7 @@ def add_environment(variables: Mapping[str, str]) -> None:
 
 def _is_credential_variable(name: str, value: str) -> bool:
     if passwords.is_credential_name(name):
-        return not re.match(r"/(?:run|etc|var|tmp|home|root)/", value)
+        return name.upper().endswith("PASSWORD") or not re.match(r"/(?:run|etc|var|tmp|home|root)/", value)
     # DB_PASSWORD_SOURCE may say where the password is, or be that of the source. So its value decides.
     return passwords.mentions_credential(name) and _is_distinctive(value) and not re.fullmatch(_LOCATION, value)
 

@@ -118,7 +118,9 @@ class ComposeEnvironment(Environment):
             configs = [client.api.inspect_container(entry["Id"])["Config"] for entry in _list_project(client, options)]
         for config in configs:
             redaction.add_environment(dict(text.split("=", 1) for text in config["Env"] or () if "=" in text))
-            redaction.add_text(" ".join([*(config["Entrypoint"] or ()), *(config["Cmd"] or ())]))
+            words = [*(config["Entrypoint"] or ()), *(config["Cmd"] or ())]
+            for text in [shlex.join(words), *words]:  # one word may be a whole script
+                redaction.add_text(text)
 
     def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
         """Raises `PlanError` if the options name a service that the project does not have."""

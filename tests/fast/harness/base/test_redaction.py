@@ -71,7 +71,7 @@ def test_a_value_that_our_own_files_contain_stays_in_them(value):
     assert redaction.redact_report(value) == value
 
 
-@pytest.mark.parametrize("variable", ["BASIC_AUTH_USERS=bob:{}", "STRIPE_KEY_LIVE={}", "DB=postgres://app:123/{}@db"])
+@pytest.mark.parametrize("variable", ["BASIC_AUTH_USERS=bob:{}", "STRIPE_KEY_LIVE={}"])
 def test_a_generated_word_in_an_unknown_syntax_is_removed_from_logs(variable):
     name, value = variable.format("Canary42x").split("=")
     redaction.add_environment({name: value, "RELEASE": "Public42x"})
@@ -83,6 +83,12 @@ def test_colours_do_not_hide_a_secret(secret):
     redaction.add(secret)
     line = "\x1b[36mpassword\x1b[0m=\x1b[35m{}\x1b[0m"
     assert redact(line.format(secret)) == line.format("***")
+
+
+@pytest.mark.parametrize("password", ["$canary", "`canary", "12/canary"])
+def test_the_password_in_a_variable_is_not_read_by_the_rules_of_a_shell(password):
+    redaction.add_environment({"DB": f"postgres://app:{password}@db/shop"})
+    assert redact(f"got {password}") == "got ***"
 
 
 def test_neither_values_nor_verdicts_are_changed(tmp_path):
