@@ -27,7 +27,7 @@ import string
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Final
-from urllib.parse import unquote
+from urllib.parse import unquote, unquote_plus
 
 from splitbrain.harness.base import passwords
 from splitbrain.harness.base.passwords import MASK, Span
@@ -179,7 +179,15 @@ def add(value: str, label: str = "") -> None:
     parts = [
         part for part in re.split(r"[\s;=:,\"']+", value) if _is_distinctive(part) and len(part) >= SHORTEST_FRAGMENT
     ]
-    for spelling in {value, unquote(value), without_shell_escapes, *parts, *_decode_basic_login(value)}:
+    parts += [member for member in re.split(", *", value) if member.isalpha() and len(member) >= SHORTEST_FRAGMENT]
+    for spelling in {
+        value,
+        unquote(value),
+        unquote_plus(value),
+        without_shell_escapes,
+        *parts,
+        *_decode_basic_login(value),
+    }:
         if spelling.strip(" *"):
             if spelling not in _secrets:
                 _secrets[spelling] = _Secret(spelling)

@@ -3,7 +3,7 @@
 import base64
 import html
 import json
-from urllib.parse import quote, quote_plus
+from urllib.parse import quote, quote_plus, unquote_plus
 
 import pytest
 
@@ -18,6 +18,7 @@ SPELLINGS = {
     "plain": str,
     "URL": quote,
     "form": quote_plus,
+    "decoded as a form": unquote_plus,
     "URL twice": lambda text: quote(quote(text, safe="")),
     "HTML": html.escape,
     "JSON": lambda text: json.dumps(text)[1:-1],
@@ -89,6 +90,11 @@ def test_colours_do_not_hide_a_secret(secret):
 def test_the_password_in_a_variable_is_not_read_by_the_rules_of_a_shell(password):
     redaction.add_environment({"DB": f"postgres://app:{password}@db/shop"})
     assert redact(f"got {password}") == "got ***"
+
+
+def test_each_member_of_a_list_is_a_secret():
+    redaction.add("swordfish, seahorse")
+    assert redact("got seahorse") == "got ***"
 
 
 def test_neither_values_nor_verdicts_are_changed(tmp_path):
