@@ -200,7 +200,6 @@ class HttpClient:
 
     def _complete(self, op: Op, request: Request, status: int, answer: Any, node: str) -> Op:
         api = self._api
-        error = f"http-{status}" if answer in (None, CUT_OFF) else f"http-{status}: {_quote(str(answer))}"
         if answer is CUT_OFF and status in api.done and (op.f == "read" or request.place):
             reason = "cut-off: the answer has no Content-Length, and ended before its value"
             return op.fail(reason, node=node) if op.f == "read" else op.info(reason, node=node)
@@ -209,13 +208,13 @@ class HttpClient:
                 return op.ok(copy.copy(EMPTY[self._service.change]), node=node)
             if status in api.done:
                 return op.ok(self._read_value(answer, request), node=node)
-            return op.fail(error, node=node)
+            return op.fail(_format_error(status, answer), node=node)
         if op.f == "cas" and status in api.mismatch:
             return op.fail("mismatch", node=node)
         if status in api.refused or (op.f == "cas" and status in api.absent):
-            return op.fail(error, node=node)
+            return op.fail(_format_error(status, answer), node=node)
         if status not in api.done:
-            return op.info(error, node=node)
+            return op.info(_format_error(status, answer), node=node)
         if op.f == "increment":
             number = _require(int, "a whole number", find_value(answer, request.place)) if request.place else None
             return replace(op.ok(node=node), value=number)
@@ -235,6 +234,10 @@ class HttpClient:
         if isinstance(value, dict | list):
             raise AnswerShapeError("that is not a single value: say where the value is, as in `-> data.value`")
         return value if empty is None else _require(int, "a whole number", value)
+
+
+def _format_error(status: int, response: Any) -> str:
+    return f"http-{status}" if response in (None, CUT_OFF) else f"http-{status}: {_quote(str(response))}"
 
 
 def _quote(response: str) -> str:
