@@ -106,7 +106,7 @@ _CHOICE: Final = re.compile(r"(?<!\$)\{choose:([^{}]*)\}")
 _CHOICE_VALUE: Final = re.compile(r"(?:^|,|->)((?:(?!->)[^,])*)")
 _VARIABLE: Final = re.compile(r"\$\{?(\w+)\}?")
 SHORTEST: Final = 4
-"""A shorter password is masked only in its place. Elsewhere it would match ordinary text."""
+"""In a command, a password of up to this length is masked only in its place. Elsewhere it would match ordinary text."""
 
 OUR_PREFIX: Final = "sbpw"
 OUR_PASSWORD: Final = re.compile(OUR_PREFIX + "[0-9a-f]{26}")
