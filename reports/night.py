@@ -7,13 +7,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from splitbrain.base.words import format_count
 from splitbrain.harness.archive.evidence import NightGap
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.triage import STATES, Triage, TriagedFinding, estimate_share
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.verdicts.verdict import FAILED
 from splitbrain.reports.story import Story
 from splitbrain.reports.text import format_others, lower_first, sanitize
+from splitbrain.verdicts.verdict import FAILED
 
 SEEN: Final = ("new", "open", "flaky")
 """The states of findings that still occur, and are not marked as known."""

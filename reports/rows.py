@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from splitbrain.harness.history import Operations
-from splitbrain.harness.history.operations import FAIL, OK
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history import Operations
+from splitbrain.history.operations import FAIL, OK
+from splitbrain.verdicts.verdict import Anomaly
 
 
 class CertifiedDependency(NamedTuple):

@@ -7,13 +7,13 @@ from typing import Final
 
 from msgspec import ValidationError, convert
 
-from splitbrain.harness.base.words import join_words
-from splitbrain.harness.history.circumstances import ELECTING, FOLLOWER, LEADER
-from splitbrain.harness.plan.plan import Service
-from splitbrain.harness.verdicts.fault_facts import FaultFacts, find_facts, name_fault
-from splitbrain.harness.verdicts.guarantees import OF_SESSIONS
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.base.words import join_words
+from splitbrain.history.circumstances import ELECTING, FOLLOWER, LEADER
+from splitbrain.plan.plan import Service
 from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, sanitize
+from splitbrain.verdicts.fault_facts import FaultFacts, find_facts, name_fault
+from splitbrain.verdicts.guarantees import OF_SESSIONS
+from splitbrain.verdicts.result import Result
 
 FAMILIES: Final[Mapping[str, Callable[[FaultFacts], bool]]] = {
     "partition": lambda facts: facts.effect == "cuts",

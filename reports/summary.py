@@ -5,10 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from splitbrain.harness.base.words import format_count, format_number
-from splitbrain.harness.verdicts.fault_facts import name_fault
-from splitbrain.harness.verdicts.result import FaultEvidence, Result
-from splitbrain.harness.verdicts.verdict import Answer, Outcome, Verdict
+from splitbrain.base.words import format_count, format_number
 from splitbrain.reports.text import (
     LABEL_LIMIT,
     SENTENCE_LIMIT,
@@ -18,6 +15,9 @@ from splitbrain.reports.text import (
     format_name,
     sanitize,
 )
+from splitbrain.verdicts.fault_facts import name_fault
+from splitbrain.verdicts.result import FaultEvidence, Result
+from splitbrain.verdicts.verdict import Answer, Outcome, Verdict
 
 
 class Glyph(NamedTuple):

@@ -1,7 +1,7 @@
 """Formats values, times and names the same way for all reports.
 
 The system under test controls these values. So all text from this module is *sanitized*: control characters, terminal
-escapes and direction marks are escaped as in JSON (`harness.base.output`). Long text is truncated, with its full length
+escapes and direction marks are escaped as in JSON (`base.output`). Long text is truncated, with its full length
 noted. The limits that callers pass are generous bounds for ordinary text; they only keep hostile text from flooding a
 report.
 
@@ -20,8 +20,8 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.base.output import escape_line
-from splitbrain.harness.base.words import format_count, format_number
+from splitbrain.base.output import escape_line
+from splitbrain.base.words import format_count, format_number
 
 # Limits for `sanitize`, in characters, by the kind of text.
 WORD_LIMIT: Final = 24

@@ -1,7 +1,7 @@
 """Tests whether a replicated system keeps its consistency promises when things break.
 
-The five folders of the project are packages of this one: `harness/plan` is `splitbrain.harness.plan`. What tests and
-plug-ins need most can be imported from here:
+This directory holds the core, such as `splitbrain.history`. The five other top-level directories are subpackages too:
+`harness/runs` is `splitbrain.harness.runs`. What tests and plugins need most can be imported from here:
 
     from splitbrain import simulate
 
@@ -14,23 +14,19 @@ plug-ins need most can be imported from here:
 TYPE_CHECKING = False  # importing `typing` would cost every command several milliseconds
 
 if TYPE_CHECKING:
+    from splitbrain import generator
+    from splitbrain.base.errors import SplitbrainError
     from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
     from splitbrain.checkers.core.recheck import verify
     from splitbrain.checkers.datatypes.unique_ids import UniqueIds
     from splitbrain.checkers.linearizability import Linearizability
     from splitbrain.checkers.models import IMPOSSIBLE, UNKNOWN, Call, Decision, Model, blame_calls
-    from splitbrain.harness import generator, products
-    from splitbrain.harness.base.errors import SplitbrainError
+    from splitbrain.generator import PENDING, Context, Generator, Pending
+    from splitbrain.harness import products
     from splitbrain.harness.cli.check import check
     from splitbrain.harness.environments.simulation.environment import SimEnvironment
     from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind
-    from splitbrain.harness.generator import PENDING, Context, Generator, Pending
-    from splitbrain.harness.history import Header, History
-    from splitbrain.harness.history.op import Op
-    from splitbrain.harness.interfaces.protocols import BreaksDisks, LinkShape, Option, Processes
-    from splitbrain.harness.interfaces.system import System
     from splitbrain.harness.judging.judge import judge
-    from splitbrain.harness.plan import Plan
     from splitbrain.harness.publishing.keep import keep
     from splitbrain.harness.runs.execute import execute
     from splitbrain.harness.runs.finished import FinishedRun
@@ -38,9 +34,14 @@ if TYPE_CHECKING:
     from splitbrain.harness.runs.resolve import Test
     from splitbrain.harness.testing.plans import resolve, run_plan
     from splitbrain.harness.testing.seeds import simulate
-    from splitbrain.harness.verdicts.fault_facts import Verbs
-    from splitbrain.harness.verdicts.result import Result
-    from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+    from splitbrain.history import Header, History
+    from splitbrain.history.op import Op
+    from splitbrain.interfaces.protocols import BreaksDisks, LinkShape, Option, Processes
+    from splitbrain.interfaces.system import System
+    from splitbrain.plan import Plan
+    from splitbrain.verdicts.fault_facts import Verbs
+    from splitbrain.verdicts.result import Result
+    from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
     from splitbrain.workloads.protocol import Workload
     from splitbrain.workloads.read_back import ask_every_node
 
@@ -50,12 +51,12 @@ else:
         "checkers.models": ("IMPOSSIBLE", "UNKNOWN", "Call", "Decision", "Model", "blame_calls"),
         "checkers.core.protocol": ("Budget", "Checker", "CheckerInfo"),
         "harness.faults.fault": ("Evidence", "FaultContext", "FaultKind"),
-        "harness.verdicts.fault_facts": ("Verbs",),
-        "harness.history": ("Header", "History"),
-        "harness.history.op": ("Op",),
-        "harness.verdicts.verdict": ("Anomaly", "AnomalyKind", "Verdict"),
-        "harness.plan": ("Plan",),
-        "harness.verdicts.result": ("Result",),
+        "verdicts.fault_facts": ("Verbs",),
+        "history": ("Header", "History"),
+        "history.op": ("Op",),
+        "verdicts.verdict": ("Anomaly", "AnomalyKind", "Verdict"),
+        "plan": ("Plan",),
+        "verdicts.result": ("Result",),
         "harness.runs.execute": ("execute",),
         "harness.runs.finished": ("FinishedRun",),
         "harness.judging.judge": ("judge",),
@@ -67,13 +68,13 @@ else:
         "checkers.core.recheck": ("verify",),
         "checkers.datatypes.unique_ids": ("UniqueIds",),
         "checkers.linearizability": ("Linearizability",),
-        "harness": ("generator", "products"),
-        "harness.base.errors": ("SplitbrainError",),
+        "harness": ("products",),
+        "base.errors": ("SplitbrainError",),
         "harness.cli.check": ("check",),
         "harness.environments.simulation.environment": ("SimEnvironment",),
-        "harness.generator": ("PENDING", "Context", "Generator", "Pending"),
-        "harness.interfaces.protocols": ("BreaksDisks", "LinkShape", "Option", "Processes"),
-        "harness.interfaces.system": ("System",),
+        "generator": ("PENDING", "Context", "Generator", "Pending"),
+        "interfaces.protocols": ("BreaksDisks", "LinkShape", "Option", "Processes"),
+        "interfaces.system": ("System",),
         "workloads.protocol": ("Workload",),
         "workloads.read_back": ("ask_every_node",),
     }
@@ -84,6 +85,8 @@ else:
             from importlib.metadata import version
 
             return version(__name__)
+        if name == "generator":
+            return __import__(f"{__name__}.generator", fromlist=[name])
         for home, names in _HOMES.items():
             if name in names:
                 module = __import__(f"{__name__}.{home}", fromlist=[name])  # the name may be a submodule

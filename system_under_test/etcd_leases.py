@@ -16,8 +16,8 @@ from typing import Any
 
 from urllib3 import HTTPConnectionPool
 
+from splitbrain.base import clock
 from splitbrain.harness import products as sb
-from splitbrain.harness.base import clock
 from splitbrain.system_under_test.etcd import Etcd, EtcdStore, ask
 
 LEASE_ID = "1"

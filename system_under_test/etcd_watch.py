@@ -16,10 +16,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.products.key_value import parse_or_describe
 from splitbrain.harness.products.watching import SILENCE_S, WatchingClient
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Cluster
 from splitbrain.system_under_test.etcd import Etcd, decode, encode
 
 

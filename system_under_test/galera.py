@@ -15,10 +15,10 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
+from splitbrain.base.errors import RemoteError, SetupError
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.errors import RemoteError, SetupError
-from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.products.sql import SqlStore
+from splitbrain.interfaces.protocols import Cluster
 from splitbrain.system_under_test import mysql_family as family
 
 PROVIDER = "/usr/lib/galera/libgalera_smm.so"

@@ -13,12 +13,12 @@ import dataclasses
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from splitbrain.base.errors import PlanError
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.interfaces.product_protocol import Address
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.interfaces.system import SLOW_REQUEST
-from splitbrain.harness.plan import Plan
+from splitbrain.interfaces.product_protocol import Address
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.interfaces.system import SLOW_REQUEST
+from splitbrain.plan import Plan
 from splitbrain.system_under_test.kafka_client import KafkaClient, add_topic, create_topics
 from splitbrain.system_under_test.kafka_metadata import TOPIC, ask_metadata, broker_id
 

@@ -23,12 +23,12 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaExcepti
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
+from splitbrain.base.blocking_calls import call
+from splitbrain.base.clock import monotonic_ns
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.blocking_calls import call
-from splitbrain.harness.base.clock import monotonic_ns
-from splitbrain.harness.history.infer_model import KAFKA_KEYS
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.history.infer_model import KAFKA_KEYS
+from splitbrain.history.op import Op
+from splitbrain.randomness.streams import Streams
 
 ABORT_SHARE = 0.1
 """The share of transactions that a producer aborts after the brokers have stored their messages."""

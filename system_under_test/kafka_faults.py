@@ -13,10 +13,10 @@ from contextlib import suppress
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes
 from splitbrain.harness.faults.links import links_of
 from splitbrain.harness.faults.process import prove_state
-from splitbrain.harness.interfaces.protocols import CutsPorts, Processes
-from splitbrain.harness.verdicts.fault_facts import STARTS_AGAIN, Verbs
+from splitbrain.interfaces.protocols import CutsPorts, Processes
 from splitbrain.system_under_test.kafka import SYSTEM as KAFKA
 from splitbrain.system_under_test.kafka_metadata import PartitionState, ask_metadata, broker_id
+from splitbrain.verdicts.fault_facts import STARTS_AGAIN, Verbs
 
 ALONE_S = 3.0
 """How long the leader serves without followers."""

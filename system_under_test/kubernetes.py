@@ -22,12 +22,12 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from urllib3 import HTTPConnectionPool
 
+from splitbrain.base.blocking_calls import call
+from splitbrain.base.errors import PlanError
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.blocking_calls import call
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.plan import Plan
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.plan import Plan
 from splitbrain.system_under_test import etcd
 from splitbrain.system_under_test.kubernetes_client import (
     NAMESPACE,

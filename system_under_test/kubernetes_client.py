@@ -19,9 +19,9 @@ from msgspec.structs import replace
 from urllib3 import HTTPConnectionPool
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.products.key_value import parse_or_describe
 from splitbrain.harness.products.watching import SILENCE_S, WatchingClient
+from splitbrain.history.op import Op
 
 READ = sb.Option(
     name="read",

@@ -16,12 +16,12 @@ from typing import Any
 import pymongo
 from pymongo import MongoClient
 
+from splitbrain.base.errors import PlanError
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.key_value import KeyValueClient
 from splitbrain.harness.products.sql import READ_OPTION
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.plan import Plan
 from splitbrain.system_under_test.mongodb_client import COLLECTION, DATABASE, MongodbSession, MongodbStore
 
 REPLICA_SET = "splitbrain"

@@ -15,8 +15,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from splitbrain.base.errors import SetupError
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.products.sql import READ_OPTION
 from splitbrain.system_under_test import mysql_family as family
 from splitbrain.system_under_test.mysql_family import OPERATOR_S, POLL_S, UNREPLICATED, ask

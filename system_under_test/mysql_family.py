@@ -12,9 +12,9 @@ import pymysql
 from pymysql.cursors import DictCursor
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.interfaces.conditions import TRANSACTIONS
 from splitbrain.harness.products.sql import INSERT, LEVELS
 from splitbrain.harness.products.url_tls import TlsMode, make_client_context
+from splitbrain.interfaces.conditions import TRANSACTIONS
 
 OPERATOR_S = 30
 """How long an operator waits for one step, as in a fail-over."""

@@ -15,11 +15,11 @@ from typing import Any
 
 import pymysql
 
+from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.errors import PlanError, SetupError
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.sql import READ_OPTION
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.plan import Plan
 from splitbrain.system_under_test import mysql_family as family
 
 GROUP_NAME = "5b117b2a-0000-4000-8000-000000000001"

@@ -16,9 +16,9 @@ import nats
 from nats.errors import MaxPayloadError, NoRespondersError
 from nats.js.errors import APIError, NoStreamResponseError, NotFoundError, ServiceUnavailableError
 
+from splitbrain.base.errors import RemoteError
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.errors import RemoteError
-from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.interfaces.protocols import Cluster
 from splitbrain.system_under_test.nats_consumers import NatsClient
 
 BUCKET = "splitbrain"

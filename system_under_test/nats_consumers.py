@@ -19,8 +19,8 @@ from typing import Any
 
 from nats.js import api
 
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.products.key_value import KeyValueClient, parse_or_describe
+from splitbrain.history.op import Op
 
 BATCH_MAX = 200
 BATCH_BYTES_MAX = 4_000_000

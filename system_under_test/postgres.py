@@ -22,7 +22,7 @@ from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.interfaces.upgrades import parse_version
+from splitbrain.interfaces.upgrades import parse_version
 
 SUPERUSER = "postgres"
 ACCESS_RULES = (

@@ -32,7 +32,7 @@ from pathlib import Path
 import hypothesis
 import pytest
 
-from splitbrain.harness.base import clock, deadline, redaction, shutdown
+from splitbrain.base import clock, deadline, redaction, shutdown
 from tests.support import PACKAGES, ROOT, torture
 
 pytest.register_assert_rewrite("tests.support.ground_truth")
@@ -53,7 +53,7 @@ class RefusesOldNames:
 
     @staticmethod
     def find_spec(name: str, path: object = None, target: object = None) -> None:
-        if name in PACKAGES:
+        if name in PACKAGES and name != "splitbrain":
             raise ModuleNotFoundError(f"No module named {name!r}; it is splitbrain.{name}")
 
 

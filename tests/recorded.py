@@ -32,8 +32,8 @@ from itertools import cycle
 from pathlib import Path
 from typing import Any
 
+from splitbrain.base import registry
 from splitbrain.harness import cli
-from splitbrain.harness.base import registry
 from splitbrain.harness.runs.default_faults import CLIENT_KINDS
 
 ROOT = Path(__file__).resolve().parents[1]

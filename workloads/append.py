@@ -7,7 +7,7 @@ are missing, repeated, reordered or were never appended.
 from __future__ import annotations
 
 from splitbrain.checkers.datatypes import AppendOnly
-from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.interfaces.protocols import Option
 from splitbrain.workloads import messages
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 

@@ -16,12 +16,12 @@ from typing import Final
 
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.transactions.bank import Bank
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.functions import OPENING_BALANCE
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.plan import Plan
+from splitbrain.generator import BUSY, Context, Generator, Pending
+from splitbrain.history import Header
+from splitbrain.history.functions import OPENING_BALANCE
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Option
+from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import ask_every_node

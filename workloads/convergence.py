@@ -12,11 +12,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from splitbrain.harness.generator import Context, Generator, Pending
-from splitbrain.harness.generator.lift import ask, tell
-from splitbrain.harness.history.op import Op, encode_canonical
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.verdicts.guarantees import EVENTUAL
+from splitbrain.generator import Context, Generator, Pending
+from splitbrain.generator.lift import ask, tell
+from splitbrain.history.op import Op, encode_canonical
+from splitbrain.plan import Plan
+from splitbrain.verdicts.guarantees import EVENTUAL
 from splitbrain.workloads.read_back import ask_every_node
 
 CONVERGE_S: Final = 30.0

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from splitbrain.harness.generator import BUSY, Context, Pending
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.interfaces.system import VALUE_BYTES_MAX
+from splitbrain.generator import BUSY, Context, Pending
+from splitbrain.interfaces.protocols import Option
+from splitbrain.interfaces.system import VALUE_BYTES_MAX
 
 VALUE_BYTES: Final = Option(
     name="value-bytes",

@@ -12,11 +12,11 @@ from typing import Final
 
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
-from splitbrain.harness.generator import Generator, repeat
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.plan import Plan
+from splitbrain.generator import Generator, repeat
+from splitbrain.history import Header
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Option
+from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import once_per_node

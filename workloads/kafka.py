@@ -11,18 +11,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from splitbrain import generator as gen
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.delivery.kafka import LogConsistency
 from splitbrain.checkers.delivery.offsets import OffsetConsistency
-from splitbrain.harness import generator as gen
-from splitbrain.harness.generator import Context, Generator, Pending
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.infer_model import KAFKA_KEYS
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.interfaces.system import LARGE_VALUE, SLOW_REQUEST
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.generator import Context, Generator, Pending
+from splitbrain.history import Header
+from splitbrain.history.infer_model import KAFKA_KEYS
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Option
+from splitbrain.interfaces.system import LARGE_VALUE, SLOW_REQUEST
+from splitbrain.plan import Plan
+from splitbrain.randomness.streams import Random
 from splitbrain.workloads import messages
 from splitbrain.workloads.data import (
     SLOW_CONSUMERS,

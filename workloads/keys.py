@@ -9,8 +9,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.randomness.streams import Random
 
 
 @dataclass(frozen=True, slots=True)

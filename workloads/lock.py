@@ -15,11 +15,11 @@ from typing import Final
 
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.datatypes import FencedLock
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.plan import Plan
+from splitbrain.generator import BUSY, Context, Generator, Pending
+from splitbrain.history import Header
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.interfaces.protocols import Option
+from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.keys import list_keys
 from splitbrain.workloads.protocol import Workload

@@ -11,11 +11,11 @@ from dataclasses import dataclass, replace
 
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.transactions.long_fork import LongFork
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.plan import Plan
+from splitbrain.generator import BUSY, Context, Generator, Pending
+from splitbrain.history import Header
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Option
+from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import ask_every_node

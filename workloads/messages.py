@@ -1,4 +1,4 @@
-"""The messages of the built-in workloads, as examples with the right answers (`harness/products/client_examples.py`).
+"""The messages of the built-in workloads, as examples with the right answers (`workloads/client_examples.py`).
 
 Where the check sends them, a workload's first example is one write and one read that shows it, if it has such a pair.
 """
@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from splitbrain.harness.history.functions import OPENING_BALANCE
-from splitbrain.harness.products.client_examples import KEY, Example, Exchange
+from splitbrain.history.functions import OPENING_BALANCE
+from splitbrain.workloads.client_examples import KEY, Example, Exchange
 
 
 def transaction(steps: list[Any], answer: list[Any] | None = None, *also: list[Any]) -> Exchange:

@@ -6,13 +6,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from splitbrain.checkers.core.protocol import Checker
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.functions import READ_ONLY
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.products.client_examples import Example
+from splitbrain.generator import BUSY, Context, Generator, Pending
+from splitbrain.history import Header
+from splitbrain.history.functions import READ_ONLY
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Option
+from splitbrain.plan import Plan, Setting
+from splitbrain.workloads.client_examples import Example
 from splitbrain.workloads.convergence import find_patience_s, read_until_complete
 from splitbrain.workloads.keys import RotatingKeys, list_reads
 from splitbrain.workloads.protocol import Workload

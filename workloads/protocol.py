@@ -7,15 +7,15 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Self
 
-from splitbrain.harness.generator import Generator, clients, stagger
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Client, Option
-from splitbrain.harness.interfaces.system import LARGE_VALUE
-from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.products.client_examples import Example
-from splitbrain.harness.products.padding import PaddedValues, Padding
+from splitbrain.generator import Generator, clients, stagger
+from splitbrain.history import Header
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Client, Option
+from splitbrain.interfaces.system import LARGE_VALUE
+from splitbrain.plan import Plan, Setting
+from splitbrain.workloads.client_examples import Example
 from splitbrain.workloads.data import VALUE_BYTES
+from splitbrain.workloads.padding import PaddedValues, Padding
 from splitbrain.workloads.read_back import Question
 from splitbrain.workloads.roles import Roles
 

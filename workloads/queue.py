@@ -16,11 +16,11 @@ from splitbrain.checkers.core.advisory import Extra
 from splitbrain.checkers.datatypes import ExactlyOnce
 from splitbrain.checkers.datatypes.total_queue import DRY_NS
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending, phases
-from splitbrain.harness.history.op import Op, encode_canonical
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.verdicts.guarantees import AT_LEAST_ONCE
+from splitbrain.generator import BUSY, Context, Generator, Pending, phases
+from splitbrain.history.op import Op, encode_canonical
+from splitbrain.interfaces.protocols import Option
+from splitbrain.plan import Plan
+from splitbrain.verdicts.guarantees import AT_LEAST_ONCE
 from splitbrain.workloads import messages
 from splitbrain.workloads.keys import list_keys
 from splitbrain.workloads.objects import ObjectWorkload, object_options

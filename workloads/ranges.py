@@ -12,12 +12,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.interfaces.system import SLOW_REQUEST
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.generator import BUSY, Context, Generator, Pending
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Option
+from splitbrain.interfaces.system import SLOW_REQUEST
+from splitbrain.plan import Plan
+from splitbrain.randomness.streams import Random
 from splitbrain.workloads import messages
 from splitbrain.workloads.data import SLOW_MS, SLOW_TIMES_MS
 from splitbrain.workloads.txn import TxnWorkload

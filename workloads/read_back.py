@@ -19,9 +19,9 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
-from splitbrain.harness.history.op import NEMESIS, READS_CUT, Op
-from splitbrain.harness.plan import Plan
+from splitbrain.generator import BUSY, Context, Generator, Pending
+from splitbrain.history.op import NEMESIS, READS_CUT, Op
+from splitbrain.plan import Plan
 from splitbrain.workloads.keys import list_reads
 
 READ_BACK_S: Final = 45.0

@@ -26,10 +26,10 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
-from splitbrain.harness.generator.lift import Next, ask, tell
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.plan import Plan
+from splitbrain.generator import BUSY, Context, Generator, Pending
+from splitbrain.generator.lift import Next, ask, tell
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.plan import Plan
 
 OLD_SHARE: Final = 0.2
 """The share of a reader's paced reads that ask for any write-once key."""

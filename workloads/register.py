@@ -20,17 +20,17 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.validate import is_pair
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.protocols import Client, Option
-from splitbrain.harness.interfaces.system import LARGE_VALUE, SLOW_REQUEST
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.products.deletes import NullDeletes
+from splitbrain.generator import BUSY, Context, Generator, Pending
+from splitbrain.history import Header
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.validate import is_pair
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.protocols import Client, Option
+from splitbrain.interfaces.system import LARGE_VALUE, SLOW_REQUEST
+from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.data import SLOW_MS, SLOW_TIMES_MS, VALUE_BYTES, VALUE_SIZES
+from splitbrain.workloads.deletes import NullDeletes
 from splitbrain.workloads.keys import RotatingKeys
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import WRITE_ONCE, Question, ask_for_latest, list_questions, read_back

@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from splitbrain.harness.plan import Plan
+from splitbrain.plan import Plan
 
 WRITERS_MIN: Final = 4
 """Roles need two patient and two impatient clients, so that each kind uses more than one node."""

@@ -24,12 +24,12 @@ from splitbrain.checkers.durability.checker import Durability
 from splitbrain.checkers.sessions import Sessions, Token
 from splitbrain.checkers.sessions.definition import MR, RYW
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.interfaces.system import LARGE_VALUE
-from splitbrain.harness.plan import Plan
+from splitbrain.generator import BUSY, Context, Generator, Pending
+from splitbrain.history import Header
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Option
+from splitbrain.interfaces.system import LARGE_VALUE
+from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.data import VALUE_BYTES, VALUE_SIZES
 from splitbrain.workloads.keys import RotatingKeys

@@ -7,7 +7,7 @@ the next one was read stale; one that stays away is lost.
 from __future__ import annotations
 
 from splitbrain.checkers.datatypes import SetFull
-from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.interfaces.protocols import Option
 from splitbrain.workloads import messages
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 

@@ -10,10 +10,10 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.plan import Plan
+from splitbrain.generator import BUSY, Context, Generator, Pending
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Option
+from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.keys import RotatingKeys
 from splitbrain.workloads.objects import ObjectWorkload, object_options

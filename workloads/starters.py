@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from string import Template
 from typing import Final
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.products.client_examples import Exchange
+from splitbrain.base import registry
+from splitbrain.base.errors import UsageError
+from splitbrain.workloads.client_examples import Exchange
 from splitbrain.workloads.protocol import Workload
 
 INTRODUCTION: Final = """A client program for the workload $workload (docs/reference/client-protocol.md).

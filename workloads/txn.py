@@ -18,14 +18,14 @@ from typing import Any, Final
 
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.scans import WRITES
-from splitbrain.harness.interfaces.conditions import Condition, RunTraits, when_option
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.interfaces.system import SLOW_REQUEST
-from splitbrain.harness.plan import Plan
+from splitbrain.generator import BUSY, Context, Generator, Pending
+from splitbrain.history import Header
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.scans import WRITES
+from splitbrain.interfaces.conditions import Condition, RunTraits, when_option
+from splitbrain.interfaces.protocols import Option
+from splitbrain.interfaces.system import SLOW_REQUEST
+from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.data import SLOW_MS, SLOW_TIMES_MS
 from splitbrain.workloads.keys import RotatingKeys, sort_naturally

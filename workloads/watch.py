@@ -17,13 +17,13 @@ import msgspec
 
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.delivery.watch import WatchConsistency
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending, any_, on_threads, stagger, time_limit
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.interfaces.system import LARGE_VALUE
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.generator import BUSY, Context, Generator, Pending, any_, on_threads, stagger, time_limit
+from splitbrain.history import Header
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Option
+from splitbrain.interfaces.system import LARGE_VALUE
+from splitbrain.plan import Plan
+from splitbrain.randomness.streams import Random
 from splitbrain.workloads import messages
 from splitbrain.workloads.data import (
     SLOW_CONSUMERS,

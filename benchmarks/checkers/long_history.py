@@ -27,8 +27,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.history import Header
+from splitbrain.history.op import NEMESIS, Op
 
 HEADER = Header(splitbrain=1, model="cas-register")
 CLIENTS = 10

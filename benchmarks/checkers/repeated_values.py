@@ -24,7 +24,7 @@ import msgspec
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
-from splitbrain.harness.randomness.streams import Random, Streams
+from splitbrain.randomness.streams import Random, Streams
 
 UNIQUE = 0
 """In place of a number of values: each write draws from so many that they hardly ever repeat."""

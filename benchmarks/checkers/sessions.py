@@ -31,9 +31,9 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Pram, ReadYourWrites, Sequential, Sessions
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.reader import read_history
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.history.reader import read_history
 
 SESSIONS = 50
 KEYS = 200

@@ -23,12 +23,12 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from splitbrain.harness.history import History
-from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.publishing.pages import write_history_page
-from splitbrain.harness.verdicts.result import Counts, FaultEvidence, Result
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.history.reader import read_history
 from splitbrain.reports.story import StorySources, build_story
+from splitbrain.verdicts.result import Counts, FaultEvidence, Result
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 OPERATIONS = (10_000, 1_000_000)
 CLIENTS = 50

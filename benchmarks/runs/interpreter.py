@@ -15,13 +15,13 @@ import tempfile
 import time
 from pathlib import Path
 
-from splitbrain.harness.base import clock
-from splitbrain.harness.generator import clients, limit, repeat
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.base import clock
+from splitbrain.generator import clients, limit, repeat
 from splitbrain.harness.runs.interpreter import Interpreter
+from splitbrain.history.header import Header
+from splitbrain.history.op import Op
+from splitbrain.history.recorder import Recorder
+from splitbrain.randomness.streams import Streams
 
 
 class NoOpClient:

@@ -18,8 +18,8 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from splitbrain.harness.base import commands
-from splitbrain.harness.base.host_resources import list_mounts_below
+from splitbrain.base import commands
+from splitbrain.base.host_resources import list_mounts_below
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "any-language"
 SPLITBRAIN = [sys.executable, "-m", "splitbrain"]

@@ -36,7 +36,7 @@ from killed_hunt import SPLITBRAIN, list_processes, wait_until
 from redis.backoff import ConstantBackoff
 from redis.retry import Retry
 
-from splitbrain.harness.base import commands
+from splitbrain.base import commands
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.running.environment import RunningEnvironment

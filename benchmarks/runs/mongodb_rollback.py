@@ -17,7 +17,7 @@ from pathlib import Path
 import bson
 
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.history.reader import read_history
+from splitbrain.history.reader import read_history
 from splitbrain.workloads.read_back import WRITE_ONCE
 
 

@@ -14,7 +14,7 @@ from collections import Counter
 from dataclasses import dataclass
 from math import inf
 
-from splitbrain.harness.base.workers import open_pool
+from splitbrain.base.workers import open_pool
 from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.reduction import SIMULATED_LIMIT_S
 from splitbrain.harness.campaigns.statistics import describe_rate
@@ -22,9 +22,9 @@ from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted
 from splitbrain.harness.shrink.shrinker import shrink_run
-from splitbrain.harness.verdicts.verdict import FAILED, flatten_verdicts
 from splitbrain.reports.intervals import median_interval
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
+from splitbrain.verdicts.verdict import FAILED, flatten_verdicts
 
 RUNS_MAX = 60
 """A search gives up after this many runs."""

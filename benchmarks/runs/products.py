@@ -20,7 +20,7 @@ from contextlib import suppress
 import docker.errors
 from docker import DockerClient
 
-from splitbrain.harness.base import registry
+from splitbrain.base import registry
 from splitbrain.harness.environments.docker.containers import OWNER_LABEL
 from splitbrain.harness.environments.docker.engine import connect
 

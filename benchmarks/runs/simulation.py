@@ -15,11 +15,11 @@ from splitbrain import run_plan
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.randomness.streams import Streams
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
 VIRTUAL_S = 10

@@ -26,10 +26,10 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Client
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Client
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 

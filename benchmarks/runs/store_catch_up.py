@@ -19,9 +19,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.base.clock import monotonic_ns, wall_ns
+from splitbrain.base.clock import monotonic_ns, wall_ns
 from splitbrain.harness.environments.disk import RealDisk
-from splitbrain.harness.randomness.streams import Random, Streams
+from splitbrain.randomness.streams import Random, Streams
 from splitbrain.system_under_test.leader_follower.connection import ask_once
 from splitbrain.system_under_test.leader_follower.server.wire import Decoder, encode
 from splitbrain.system_under_test.leader_follower.system import SYSTEM

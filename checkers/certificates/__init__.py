@@ -25,7 +25,7 @@ A checker registers its verifier as its method `verify(history, verdict)`, which
 
 from collections.abc import Callable
 
-from splitbrain.harness.verdicts.checks import Checks, GaveUpError
+from splitbrain.verdicts.checks import Checks, GaveUpError
 
 __all__ = ["Checks", "GaveUpError", "describe_unbroken_rule", "refute"]
 

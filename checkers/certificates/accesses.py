@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, cache_latest, group, json_of
 from splitbrain.checkers.certificates.registers import register_effects
-from splitbrain.harness.history import History
-from splitbrain.harness.history.op import Version
+from splitbrain.history import History
+from splitbrain.history.op import Version
 
 
 @dataclass(eq=False, slots=True)

@@ -35,10 +35,10 @@ from typing import Any, Final
 from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess, accesses_of
 from splitbrain.checkers.certificates.events import NEVER, group, json_of
-from splitbrain.harness.history import History
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import NEMESIS, READS_CUT
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.op import NEMESIS, READS_CUT
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 NODE_CHANGES_MIN: Final = 10
 WRITES_PER_NODE_CHANGE_MAX: Final = 5

@@ -14,12 +14,12 @@ from collections.abc import Collection, Mapping
 from functools import partial
 from typing import NamedTuple
 
+from splitbrain.base.deadline import with_checkpoints
 from splitbrain.checkers.certificates import Checks, refute
 from splitbrain.checkers.certificates.events import NEVER, entries, json_of, operations, select
-from splitbrain.harness.base.deadline import with_checkpoints
-from splitbrain.harness.history import History
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.history.op import FINAL_READS, NEMESIS
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 
 class _FinalRead(NamedTuple):

@@ -15,9 +15,9 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from splitbrain.harness.base.deadline import with_checkpoints
-from splitbrain.harness.history import History
-from splitbrain.harness.history.op import NEMESIS, Op, Version, encode_canonical
+from splitbrain.base.deadline import with_checkpoints
+from splitbrain.history import History
+from splitbrain.history.op import NEMESIS, Op, Version, encode_canonical
 
 NEVER: Final = (1 << 63) - 1
 """The response of an operation that may still take effect."""

@@ -19,11 +19,11 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.certificates import Checks, GaveUpError, describe_unbroken_rule, refute
 from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, json_of, operations, select
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 BITS_MAX: Final = 1 << 26
 """The widest range of sums that the verifier lists for a counter."""

@@ -25,12 +25,12 @@ from functools import partial
 from itertools import combinations
 from typing import Any, Final
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.certificates import Checks, GaveUpError, describe_unbroken_rule
 from splitbrain.checkers.certificates.counters import find_out_of_bounds
 from splitbrain.checkers.certificates.events import Operation, by_key, json_of, operations, select
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 PAIRS_MAX: Final = 20_000_000
 Certificate = Mapping[str, Any]

@@ -34,6 +34,7 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Final
 
+from splitbrain.base.deadline import with_checkpoints
 from splitbrain.checkers.certificates import describe_unbroken_rule
 from splitbrain.checkers.certificates.events import NEVER, Operation, group
 from splitbrain.checkers.certificates.log_events import (
@@ -49,8 +50,7 @@ from splitbrain.checkers.certificates.log_events import (
     may_be_rewound,
     message_of,
 )
-from splitbrain.harness.base.deadline import with_checkpoints
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.verdicts.verdict import Anomaly
 
 
 def check_log_anomaly(ops: Ops, anomaly: Anomaly, *, is_isolated: bool) -> str:

@@ -6,8 +6,8 @@ docs/reference/logs-and-watches.md describes the events. A message is the JSON t
 from collections.abc import Iterator, Sequence
 from typing import Any, Literal, NamedTuple
 
+from splitbrain.base.deadline import with_checkpoints
 from splitbrain.checkers.certificates.events import NEVER, Operation, group, json_of
-from splitbrain.harness.base.deadline import with_checkpoints
 
 Ops = Sequence[Operation]
 

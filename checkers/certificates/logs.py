@@ -28,6 +28,7 @@ from functools import partial
 from itertools import combinations
 from typing import Any, Final, NamedTuple
 
+from splitbrain.base.deadline import checkpoint, with_checkpoints
 from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.events import NEVER, Operation, group, operations
 from splitbrain.checkers.certificates.log_anomalies import check_log_anomaly
@@ -43,9 +44,8 @@ from splitbrain.checkers.certificates.log_events import (
     may_be_rewound,
     message_of,
 )
-from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 _BEYOND_ALL_OFFSETS: Final = 1 << 63
 

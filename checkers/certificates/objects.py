@@ -22,6 +22,7 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.certificates import Checks, describe_unbroken_rule, refute
 from splitbrain.checkers.certificates.counters import CounterClaim
 from splitbrain.checkers.certificates.events import (
@@ -36,10 +37,9 @@ from splitbrain.checkers.certificates.events import (
 )
 from splitbrain.checkers.certificates.orders import TimedAction, check_linearization, has_order
 from splitbrain.checkers.models import IMPOSSIBLE, Call, Model, frozen, model
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.operations import FAIL, INFO, OK
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.operations import FAIL, INFO, OK
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 _STATUS_OF_KIND: Final = {"ok": OK, "fail": FAIL, "info": INFO}
 _TAKES: Final = ("dequeue", "pop", "acquire")

@@ -17,9 +17,9 @@ from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.events import Operation, operations
 from splitbrain.checkers.certificates.log_events import find_commits, find_group_name, with_subscriptions
 from splitbrain.checkers.certificates.registers import verify_registers
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.verdicts.verdict import Verdict
 
 
 def verify_offsets(history: History, verdict: Verdict) -> Checks:

@@ -17,10 +17,10 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from splitbrain.base.deadline import checkpoint, with_checkpoints
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.certificates.events import NEVER, timeline
 from splitbrain.checkers.models import IMPOSSIBLE
-from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 
 EXACT_CONFIGURATIONS_MAX: Final = 200_000
 RELAXED_CONFIGURATIONS_MAX: Final = 3_000

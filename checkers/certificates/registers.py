@@ -29,13 +29,13 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from splitbrain.base.deadline import checkpoint, with_checkpoints
 from splitbrain.checkers.certificates import Checks, describe_unbroken_rule, refute
 from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, entries, group, json_of, operations
 from splitbrain.checkers.certificates.orders import TimedAction, check_linearization, has_order, reachable
 from splitbrain.checkers.models import IMPOSSIBLE
-from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import Header, History
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 INITIAL_WRITE: Final = -1
 """Stands for the event that wrote the initial value."""

@@ -19,11 +19,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.certificates.events import json_of
 from splitbrain.checkers.certificates.orders import reachable
 from splitbrain.checkers.certificates.transaction_facts import ExternalRead, Txn, TxnHistory
 from splitbrain.checkers.certificates.transaction_levels import LevelDefinition, Strength
-from splitbrain.harness.base.deadline import checkpoint
 
 CONFIGURATIONS_MAX: Final = 300_000
 SMALL_WITNESS_MAX: Final = 12

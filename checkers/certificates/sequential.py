@@ -33,14 +33,14 @@ from functools import cached_property, partial
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.events import NEVER, Operation, json_of
 from splitbrain.checkers.certificates.orders import reachable
 from splitbrain.checkers.certificates.registers import RegisterEffect, register_effects, take_effect
 from splitbrain.checkers.models import IMPOSSIBLE
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 CONFIGURATIONS_MAX: Final = 300_000
 

@@ -24,6 +24,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any, TypeAlias
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess
 from splitbrain.checkers.certificates.events import NEVER, group, json_of, timeline
 from splitbrain.checkers.certificates.session_guarantees import (
@@ -36,7 +37,6 @@ from splitbrain.checkers.certificates.session_guarantees import (
     expand_levels,
     parse_variant,
 )
-from splitbrain.harness.base.deadline import checkpoint
 
 _WriteSet: TypeAlias = int
 """A set of writes, with one bit for each position in the order: 0b101 has the first and the third write.

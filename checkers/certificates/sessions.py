@@ -23,8 +23,8 @@ from splitbrain.checkers.certificates.events import json_of, operations, select
 from splitbrain.checkers.certificates.session_cycles import check_write_cycle
 from splitbrain.checkers.certificates.session_guarantees import expand_levels, parse_variant
 from splitbrain.checkers.certificates.session_orders import check_write_order
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 
 def verify_sessions(history: History, verdict: Verdict) -> Checks:

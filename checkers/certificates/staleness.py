@@ -24,12 +24,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.accesses import TracedAccess, accesses_of
 from splitbrain.checkers.certificates.events import NEVER
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 _RANK_OF_INITIAL_VALUE: Final = (-1,)
 

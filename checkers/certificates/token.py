@@ -17,12 +17,12 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.certificates import Checks, describe_unbroken_rule
 from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess, accesses_of
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import History
-from splitbrain.harness.history.op import Version
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.history.op import Version
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 NO_VERSION: Final = (-1, -1)
 """Older than every version."""

@@ -19,8 +19,8 @@ from functools import partial
 
 from splitbrain.checkers.certificates import Checks, describe_unbroken_rule
 from splitbrain.checkers.certificates.events import Operation, by_key, entries, group, json_of, operations, select
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 
 def verify_exactly_once(history: History, verdict: Verdict) -> Checks:

@@ -17,9 +17,9 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.base.deadline import with_checkpoints
 from splitbrain.checkers.certificates.events import Operation, json_of, json_of_each, operations
-from splitbrain.harness.base.deadline import with_checkpoints
-from splitbrain.harness.history import History
+from splitbrain.history import History
 
 STEP_OF_FUNCTION: Final = {"read": "r", "append": "append", "write": "w"}
 """Operations that count as a transaction of one step."""

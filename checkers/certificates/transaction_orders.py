@@ -33,10 +33,10 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.base.deadline import checkpoint, with_checkpoints
 from splitbrain.checkers.certificates.events import group, json_of, timeline
 from splitbrain.checkers.certificates.transaction_facts import ExternalRead, Txn, TxnHistory
 from splitbrain.checkers.certificates.transaction_levels import LEVELS, LevelDefinition, Strength
-from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 
 START: Final = 0
 COMMIT: Final = 1

@@ -39,6 +39,7 @@ from functools import partial
 from itertools import combinations, pairwise, product
 from typing import Any, Final
 
+from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates import Checks, describe_unbroken_rule
 from splitbrain.checkers.certificates.events import json_of
 from splitbrain.checkers.certificates.repeated_values import WitnessOrders
@@ -46,9 +47,8 @@ from splitbrain.checkers.certificates.transaction_edges import EdgeRules
 from splitbrain.checkers.certificates.transaction_facts import Txn, TxnHistory
 from splitbrain.checkers.certificates.transaction_levels import LEVELS, Strength
 from splitbrain.checkers.certificates.transaction_orders import list_order_problems
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 EVENTS_PER_S: Final = 100_000
 """The most that this verifier achieves, on short transactions. See benchmarks/checkers/default_check.py."""

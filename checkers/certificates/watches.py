@@ -46,11 +46,11 @@ from itertools import accumulate
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
+from splitbrain.base.deadline import checkpoint, with_checkpoints
 from splitbrain.checkers.certificates import Checks, GaveUpError, describe_unbroken_rule
 from splitbrain.checkers.certificates.events import Operation, group, json_of, operations, select
-from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 Ops = Sequence[Operation]
 WRITES: Final = ("put", "delete", "txn")

@@ -14,8 +14,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Verdict
 
 
 @dataclass(frozen=True)

@@ -15,13 +15,13 @@ from typing import Any
 import msgspec
 import numpy as np
 
+from splitbrain.base.deadline import checkpoint
+from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.core.examples import select_examples
 from splitbrain.checkers.core.json_values import to_token
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operations
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history import History
+from splitbrain.history.operations import FAIL, INFO, NEVER, OK, Operations
+from splitbrain.verdicts.verdict import Anomaly
 
 _CHUNK_ROWS = 65_536
 

@@ -5,7 +5,7 @@ a violation that another checker found nor passes as valid.
 
 A checker that polls its budget runs in this process. Any other runs in a separate one, which can be killed.
 
-    >>> from splitbrain.harness.history import Header, History
+    >>> from splitbrain.history import Header, History
     >>> check_all(History(Header(), ()), (), Budget(1.0))
     []
 
@@ -16,6 +16,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from splitbrain.base import registry
+from splitbrain.base.deadline import TimeIsUp, deadline_after
+from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.core.protocol import CHECKERS_END, Budget, Checker
 from splitbrain.checkers.core.proven_anomalies import collecting_proven
 from splitbrain.checkers.core.verdict_facts import (
@@ -24,12 +27,9 @@ from splitbrain.checkers.core.verdict_facts import (
     build_unknown_verdict,
     with_proven,
 )
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
-from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.validate import MODELS
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.validate import MODELS
+from splitbrain.verdicts.verdict import Verdict
 
 
 def check_all(history: History, checkers: Sequence[Checker], budget: Budget) -> list[Verdict]:

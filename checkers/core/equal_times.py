@@ -1,4 +1,4 @@
-"""Judges a history with ties (`harness/history/ties.py`), whose header says `"order": "time"`.
+"""Judges a history with ties (`splitbrain/history/ties.py`), whose header says `"order": "time"`.
 
 It is valid if one possible order is, and a violation only if every possible order is one. With few orders, each is
 tried. With many, a violation must remain when all tied operations overlap. That only takes constraints away, so it
@@ -13,12 +13,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from splitbrain.base import registry
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.base import registry
-from splitbrain.harness.history import History
-from splitbrain.harness.history.ties import Ties
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import Verdict, withdraw_answer
+from splitbrain.history import History
+from splitbrain.history.ties import Ties
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.verdict import Verdict, withdraw_answer
 
 ORDERS_MAX: Final = 200
 EVENTS_MAX: Final = 400_000

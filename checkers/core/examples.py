@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.checkers.core.kinds import COMMON_KINDS
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 EXAMPLES_MAX: Final = 100
 

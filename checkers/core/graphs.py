@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeVar
 
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.base.deadline import checkpoint
 
 Label = TypeVar("Label")
 

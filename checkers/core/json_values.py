@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from splitbrain.harness.history.op import encode_canonical
+from splitbrain.history.op import encode_canonical
 
 Token = Any
 """A hashable form of a JSON value. Tokens are equal exactly if the values are, ignoring the order of fields."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from splitbrain.harness.verdicts.verdict import AnomalyKind
+from splitbrain.verdicts.verdict import AnomalyKind
 
 TWO_HOLDERS: Final = AnomalyKind(
     name="two-holders",

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Final, Protocol, get_args
 
-from splitbrain.harness.base import deadline
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import AnomalyKind, Role, Verdict
+from splitbrain.base import deadline
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import AnomalyKind, Role, Verdict
 
 SEARCH_ENDS: Final = 1.1
 CHECKERS_END: Final = 1.2
@@ -81,7 +81,7 @@ class CheckerInfo:
 
     Attributes:
         name: Must be unique. It pairs a verdict with its verifier, and names the file of its certificate.
-        role: What its answer means for the outcome; see `harness.verdicts.verdict.Role`.
+        role: What its answer means for the outcome; see `splitbrain.verdicts.verdict.Role`.
         guarantees: What holds if it answers "valid", the most general one first, named as systems name their promises.
             None means one guarantee with the checker's name, or none if the checker only measures.
         title: What it judges, for the sentence "... held."; "" for the names of the guarantees.

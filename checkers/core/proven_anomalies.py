@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
 
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.verdicts.verdict import Anomaly
 
 PROVEN_MAX: Final = 100
 _proven: ContextVar[list[Anomaly] | None] = ContextVar("proven", default=None)

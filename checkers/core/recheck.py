@@ -11,12 +11,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import ClassVar, Final, NamedTuple, Protocol, runtime_checkable
 
+from splitbrain.base.deadline import TimeIsUp, checkpoint, deadline_after
 from splitbrain.checkers.core.compose import ends_by_itself
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, Checker
-from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.checks import Checks, GaveUpError
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.checks import Checks, GaveUpError
+from splitbrain.verdicts.verdict import Verdict
 
 EVENTS_PER_S: Final = 250_000
 """No verifier reads events faster. A history that cannot be read in time is skipped, to save time and memory."""

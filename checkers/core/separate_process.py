@@ -38,6 +38,10 @@ from typing import Any, Final, Generic, TypeVar
 
 import cloudpickle
 
+from splitbrain.base import clock, output, plugin_files
+from splitbrain.base.child_process import ChildProcess
+from splitbrain.base.deadline import TimeIsUp, deadline_after
+from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.core.protocol import CHECKERS_END, SEARCH_ENDS, Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.proven_anomalies import collecting_proven
 from splitbrain.checkers.core.verdict_facts import (
@@ -46,12 +50,8 @@ from splitbrain.checkers.core.verdict_facts import (
     build_unknown_verdict,
     with_proven,
 )
-from splitbrain.harness.base import clock, output, plugin_files
-from splitbrain.harness.base.child_process import ChildProcess
-from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Verdict
 
 START_S: Final = 30.0
 """The process may take this long to start and to import the checker, however little is left of the budget."""

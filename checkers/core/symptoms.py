@@ -11,13 +11,13 @@ from typing import Any, Final, Protocol, runtime_checkable
 import numpy as np
 from msgspec.structs import replace
 
+from splitbrain.base.deadline import TimeIsUp, checkpoint, deadline_after
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
 from splitbrain.checkers.core.recheck import CheckerWrapper
-from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
-from splitbrain.harness.history import History, Operations
-from splitbrain.harness.history.operations import Interner
-from splitbrain.harness.verdicts.verdict import Symptom, Verdict
+from splitbrain.history import History, Operations
+from splitbrain.history.operations import Interner
+from splitbrain.verdicts.verdict import Symptom, Verdict
 
 ROWS_MAX: Final = 200_000
 

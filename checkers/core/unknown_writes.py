@@ -10,10 +10,10 @@ from __future__ import annotations
 
 import msgspec
 
-from splitbrain.harness.history import History
-from splitbrain.harness.history.op import Op, encode_canonical
-from splitbrain.harness.history.operations import NEVER
-from splitbrain.harness.verdicts.verdict import SEARCH_INCOMPLETE, Anomaly, Verdict, flatten_verdicts, withdraw_answer
+from splitbrain.history import History
+from splitbrain.history.op import Op, encode_canonical
+from splitbrain.history.operations import NEVER
+from splitbrain.verdicts.verdict import SEARCH_INCOMPLETE, Anomaly, Verdict, flatten_verdicts, withdraw_answer
 
 
 def drop_explained_anomalies(history: History, verdict: Verdict) -> Verdict:

@@ -16,8 +16,8 @@ from dataclasses import dataclass
 import msgspec
 
 from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import Header, History
+from splitbrain.verdicts.verdict import Verdict
 
 
 def adapt_to_event_order(checker: Checker, header: Header) -> Checker:

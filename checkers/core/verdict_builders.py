@@ -9,7 +9,7 @@ from typing import Any
 from splitbrain.checkers.core.calls import Call, select_anomalies
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.proven_anomalies import record_proven
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 
 def record_anomaly(

@@ -10,12 +10,12 @@ from typing import get_args
 
 import msgspec
 
+from splitbrain.base import plugin_files
+from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.checkers.core.protocol import CheckerInfo
-from splitbrain.harness.base import plugin_files
-from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.verdicts.verdict import (
+from splitbrain.verdicts.verdict import (
     CHECKER_FAILURES,
     SEARCH_INCOMPLETE,
     Anomaly,

@@ -18,13 +18,13 @@ from typing import Final, Protocol, runtime_checkable
 
 from msgspec.structs import replace
 
+from splitbrain.base import clock
 from splitbrain.checkers.core.compose import check_here, ends_by_itself
 from splitbrain.checkers.core.protocol import Budget, Checker
-from splitbrain.harness.base import clock
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import FINAL_READS, Op
-from splitbrain.harness.history.validate import EventCheck, decode_event_lines, make_op
-from splitbrain.harness.verdicts.verdict import Anomaly, flatten_verdicts
+from splitbrain.history import Header, History
+from splitbrain.history.op import FINAL_READS, Op
+from splitbrain.history.validate import EventCheck, decode_event_lines, make_op
+from splitbrain.verdicts.verdict import Anomaly, flatten_verdicts
 
 FIRST_CHECK_EVENTS: Final = 100
 GROWTH: Final = 1.25

@@ -7,8 +7,8 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.checkers.core.json_values import thawed
-from splitbrain.harness.history.op import Version
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history.op import Version
+from splitbrain.verdicts.verdict import Anomaly
 
 APPLIED_TWICE: Final = "Either the system applied it twice, or a client that retries by itself sent it twice."
 

@@ -26,6 +26,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates.invariants import verify_counter_bounds
 from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.core.calls import Call, find_earliest_ends, group_by_key
@@ -37,10 +38,9 @@ from splitbrain.checkers.linearizability.by_object import judge_keys
 from splitbrain.checkers.linearizability.tally import PerKeyChecker, choose_summary
 from splitbrain.checkers.models.collections import COUNTER
 from splitbrain.checkers.models.decision import Decision, Order, blame_calls
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import FAIL, INFO, NEVER
-from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict
+from splitbrain.history import History
+from splitbrain.history.operations import FAIL, INFO, NEVER
+from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict
 
 FS: Final = frozenset({"increment", "add", "read"})
 ADDS_SHOWN: Final = 4

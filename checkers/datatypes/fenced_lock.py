@@ -33,6 +33,7 @@ from typing import Final
 
 import numpy as np
 
+from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.core.calls import Call, find_earliest_ends
 from splitbrain.checkers.core.json_values import to_token
@@ -44,10 +45,9 @@ from splitbrain.checkers.linearizability.double_holders import find_double_holde
 from splitbrain.checkers.linearizability.tally import PerKeyChecker, choose_summary
 from splitbrain.checkers.models.decision import Decision
 from splitbrain.checkers.models.locks import LOCK
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import FAIL
-from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict
+from splitbrain.history import History
+from splitbrain.history.operations import FAIL
+from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict
 
 EXCLUSION: Final = "mutual-exclusion"
 FENCING: Final = "fencing"

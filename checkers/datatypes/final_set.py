@@ -23,17 +23,17 @@ from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from splitbrain.base.deadline import checkpoint
+from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates.invariants import verify_final_set
 from splitbrain.checkers.core.calls import Call, group_by_key, is_marked_final
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import FAIL
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.history.operations import FAIL
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 
 @dataclass(frozen=True)

@@ -38,6 +38,8 @@ from operator import attrgetter, itemgetter
 from types import NoneType
 from typing import Any, Final
 
+from splitbrain.base.deadline import TimeIsUp, checkpoint
+from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import parse_reported_change, thawed, to_token
@@ -49,11 +51,9 @@ from splitbrain.checkers.linearizability.tally import PerKeyChecker, choose_summ
 from splitbrain.checkers.models.collections import LIST, SET_FULL
 from splitbrain.checkers.models.decision import Decision
 from splitbrain.checkers.models.declaration import Model
-from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import FAIL, NEVER
-from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict
+from splitbrain.history import History
+from splitbrain.history.operations import FAIL, NEVER
+from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict
 
 GUARANTEE: Final = "linearizability"
 

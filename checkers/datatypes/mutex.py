@@ -26,8 +26,8 @@ from typing import Any, Final
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.wording import format_times
 from splitbrain.checkers.models.decision import Decision, Order, blame_calls
-from splitbrain.harness.history.operations import FAIL, NEVER
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history.operations import FAIL, NEVER
+from splitbrain.verdicts.verdict import Anomaly
 
 # The kinds of calls.
 ACQUIRE: Final = 0

@@ -30,8 +30,8 @@ from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.wording import add_retry_caveat, format_value
 from splitbrain.checkers.models.decision import blame_calls
-from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history.operations import FAIL, INFO, NEVER, OK
+from splitbrain.verdicts.verdict import Anomaly
 
 SHOWN_MAX: Final = 20
 """The witness of a false empty take shows at most this many values. The certificate has all of them."""

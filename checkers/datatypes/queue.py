@@ -25,6 +25,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Any, Final
 
+from splitbrain.base.words import format_count
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.datatypes.puts_and_takes import (
@@ -34,9 +35,8 @@ from splitbrain.checkers.datatypes.puts_and_takes import (
     match_puts_and_takes,
 )
 from splitbrain.checkers.models.decision import Decision, Order
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history.operations import NEVER
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history.operations import NEVER
+from splitbrain.verdicts.verdict import Anomaly
 
 _BOTH_CALLS: Final = 2
 _DEPENDS_ON_INDETERMINATE: Final = Decision(inapplicable="it matters what the indeterminate dequeues took")

@@ -17,7 +17,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from splitbrain.checkers.core.calls import Call
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 
 class RankedCall(NamedTuple):

@@ -30,8 +30,8 @@ from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Truth, is_false, parse_reported_change, to_token
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.models.decision import Decision, blame_calls
-from splitbrain.harness.history.operations import FAIL, INFO, NEVER
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history.operations import FAIL, INFO, NEVER
+from splitbrain.verdicts.verdict import Anomaly
 
 _FS: Final = frozenset({"add", "remove", "contains"})
 _START: Final = attrgetter("invoke")

@@ -25,6 +25,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import ArrayLike
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.datatypes.puts_and_takes import (
@@ -36,9 +37,8 @@ from splitbrain.checkers.datatypes.puts_and_takes import (
 from splitbrain.checkers.datatypes.stack_nesting import POP, PUSH, Nesting
 from splitbrain.checkers.datatypes.stack_spans import SpanCover
 from splitbrain.checkers.models.decision import Decision, Order
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history.operations import NEVER
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history.operations import NEVER
+from splitbrain.verdicts.verdict import Anomaly
 
 SHOWN_MAX: Final = 40
 """Minimizing a witness stops after this many values; all remaining candidates are then included."""

@@ -37,20 +37,20 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.base.memory import gc_paused
+from splitbrain.base.words import format_count
 from splitbrain.checkers.certificates.total_queue import verify_at_least_once, verify_exactly_once
 from splitbrain.checkers.core.calls import Call, find_earliest_ends, group_by_key, select_anomalies
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history import History
-from splitbrain.harness.history.infer_model import DRAIN
-from splitbrain.harness.history.op import FINAL_READS, READS_CUT
-from splitbrain.harness.history.operations import FAIL, NEVER, OK
-from splitbrain.harness.verdicts.guarantees import AT_LEAST_ONCE, EXACTLY_ONCE
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.history.infer_model import DRAIN
+from splitbrain.history.op import FINAL_READS, READS_CUT
+from splitbrain.history.operations import FAIL, NEVER, OK
+from splitbrain.verdicts.guarantees import AT_LEAST_ONCE, EXACTLY_ONCE
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 QUEUE_MODELS: Final = ("queue", "total-queue")
 DRY_NS: Final = 10 * 10**9
@@ -80,7 +80,7 @@ class ExactlyOnce:
                 checker=name,
                 answer="unknown",
                 summary="Drains must be expanded into dequeues first.",
-                reason="the history has drains; harness.history.drains makes dequeues of them.",
+                reason="the history has drains; splitbrain.history.drains makes dequeues of them.",
             )
 
         keys = group_by_key(history, frozenset({"enqueue", "dequeue"}))

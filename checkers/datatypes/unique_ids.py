@@ -11,16 +11,16 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import Final
 
+from splitbrain.base.deadline import checkpoint
+from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates.invariants import verify_unique_ids
 from splitbrain.checkers.core.calls import Call, iterate_calls
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.core.wording import format_plain, format_times, format_value
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import AnomalyKind, Verdict
 
 KINDS: Final = (
     AnomalyKind(

@@ -19,10 +19,10 @@ from itertools import combinations
 from operator import itemgetter
 from typing import Any, NamedTuple
 
+from splitbrain.base.deadline import with_checkpoints
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Token, to_token
-from splitbrain.harness.base.deadline import with_checkpoints
-from splitbrain.harness.history.operations import FAIL, NEVER
+from splitbrain.history.operations import FAIL, NEVER
 
 
 class ConsumerCall(NamedTuple):

@@ -29,6 +29,10 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.base.deadline import checkpoint, with_checkpoints
+from splitbrain.base.errors import HistoryError
+from splitbrain.base.memory import gc_paused
+from splitbrain.base.words import format_count
 from splitbrain.checkers.certificates.logs import verify_log
 from splitbrain.checkers.core.calls import Call, iterate_calls
 from splitbrain.checkers.core.json_values import Token, to_token
@@ -36,14 +40,10 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.core.wording import add_retry_caveat, format_plain, format_value
 from splitbrain.checkers.delivery.groups import ConsumerCall, ConsumerGroups, GroupLog, Skip
-from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
-from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history import History, shapes
-from splitbrain.harness.history.op import FINAL_READS, process_name
-from splitbrain.harness.history.operations import FAIL, NEVER, OK
-from splitbrain.harness.verdicts.verdict import USUAL_SEVERITY, Anomaly, AnomalyKind, Verdict
+from splitbrain.history import History, shapes
+from splitbrain.history.op import FINAL_READS, process_name
+from splitbrain.history.operations import FAIL, NEVER, OK
+from splitbrain.verdicts.verdict import USUAL_SEVERITY, Anomaly, AnomalyKind, Verdict
 
 _WITH_STEPS: Final = frozenset({"send", "poll", "txn"})
 _offset: Final = itemgetter(0)

@@ -25,9 +25,9 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_plain
 from splitbrain.checkers.delivery.groups import list_commits
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.history import Header, History, shapes
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+from splitbrain.history import Header, History, shapes
+from splitbrain.history.op import Op
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 WRONG_OFFSET: Final = AnomalyKind(
     name="wrong-committed-offset",

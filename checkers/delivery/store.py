@@ -31,11 +31,11 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from splitbrain.base.deadline import checkpoint, with_checkpoints
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Token
 from splitbrain.checkers.core.wording import format_plain, format_value
-from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 Position = tuple[int, int | Fraction]
 """A place in the order of writes: (revision, rank).

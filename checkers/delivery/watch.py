@@ -25,6 +25,10 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from splitbrain.base.deadline import checkpoint, with_checkpoints
+from splitbrain.base.errors import HistoryError
+from splitbrain.base.memory import gc_paused
+from splitbrain.base.words import format_count
 from splitbrain.checkers.certificates.watches import verify_watch
 from splitbrain.checkers.core.calls import Call, iterate_calls
 from splitbrain.checkers.core.json_values import Token, to_token
@@ -44,14 +48,10 @@ from splitbrain.checkers.delivery.store import (
     StoreSearch,
     Write,
 )
-from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
-from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history import History
-from splitbrain.harness.history.op import FINAL_READS, process_name
-from splitbrain.harness.history.operations import FAIL, NEVER
-from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+from splitbrain.history import History
+from splitbrain.history.op import FINAL_READS, process_name
+from splitbrain.history.operations import FAIL, NEVER
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 RIVALS_MAX: Final = 3
 """How many of the floating writes that contribute to an anomaly are shown."""

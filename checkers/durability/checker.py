@@ -51,18 +51,18 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal, NamedTuple
 
+from splitbrain.base.deadline import with_checkpoints
 from splitbrain.checkers.certificates.durability import verify_durability
 from splitbrain.checkers.core.examples import EXAMPLES_MAX, group_by_name
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version
 from splitbrain.checkers.durability.missed_writes import KeyAccess, MissedWrite, MissedWrites, Rank, Sighting
-from splitbrain.harness.base.deadline import with_checkpoints
-from splitbrain.harness.history import History, Operations
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import FINAL_READS, READS_CUT, Version
-from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
-from splitbrain.harness.verdicts.verdict import MISSED_WRITES, Anomaly, Verdict
+from splitbrain.history import History, Operations
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.op import FINAL_READS, READS_CUT, Version
+from splitbrain.history.operations import FAIL, INFO, NEVER, OK
+from splitbrain.verdicts.verdict import MISSED_WRITES, Anomaly, Verdict
 
 KEYS_NAMED_MAX: Final = 5
 

@@ -13,10 +13,10 @@ import numpy as np
 import numpy.typing as npt
 
 from splitbrain.checkers.core.json_values import Token
-from splitbrain.harness.history import History
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import Version
-from splitbrain.harness.history.operations import OK
+from splitbrain.history import History
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.op import Version
+from splitbrain.history.operations import OK
 
 Rank = tuple[int, int]
 """Orders the values and writes of one key: a value came before every write with a higher rank."""

@@ -19,6 +19,8 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.base.memory import gc_paused
+from splitbrain.base.words import format_count
 from splitbrain.checkers.certificates.eventual import verify_eventual
 from splitbrain.checkers.core.calls import Call, group_by_key
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
@@ -32,11 +34,9 @@ from splitbrain.checkers.eventual.final_reads import (
     select_final,
     select_repeated,
 )
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history import History
-from splitbrain.harness.history.op import process_name
-from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+from splitbrain.history import History
+from splitbrain.history.op import process_name
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 _SETS: Final = ("eventual-set", "grow-set", "set", "set-final", "set-full")
 _COUNTERS: Final = ("counter", "counter-bounds", "eventual-counter")

@@ -18,14 +18,14 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate
 from typing import Final
 
+from splitbrain.base.deadline import checkpoint, with_checkpoints
+from splitbrain.base.words import format_count
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.verdict_builders import record_anomaly
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.eventual.final_reads import describe_read
-from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly
 
 SUMS_MAX: Final = 1_000_000
 

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Sequence
 
 from splitbrain.checkers.core.calls import Call, is_marked_final
 from splitbrain.checkers.core.wording import format_name
-from splitbrain.harness.history import History
-from splitbrain.harness.history.op import FINAL_READS, process_name
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history import History
+from splitbrain.history.op import FINAL_READS, process_name
+from splitbrain.history.operations import NEVER
 
 
 def select_final(history: History, reads: Iterable[Call]) -> list[Call]:
@@ -41,7 +41,7 @@ def describe_unanswered_repetition(history: History, repeated: Sequence[Call], f
 def find_unanswered(history: History, final_reads: Sequence[Call]) -> Call | None:
     """Find a marked read that did not succeed, and that no other final read at the same place replaced.
 
-    Our own runs mark no reads. For them, `checkers/health/evidence.py` checks that every node answered.
+    Our own runs mark no reads. For them, `harness/health/evidence.py` checks that every node answered.
     """
     answered = {_describe_place(history, read) for read in final_reads if read.ok}
     marked = (read for read in final_reads if is_marked_final(history, read))

@@ -12,16 +12,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.words import format_count
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.verdict_builders import record_anomaly
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.eventual.final_reads import describe_read
-from splitbrain.harness.base.deadline import with_checkpoints
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history import History
-from splitbrain.harness.history.op import process_name
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history import History
+from splitbrain.history.op import process_name
+from splitbrain.verdicts.verdict import Anomaly
 
 
 def find_anomalies(

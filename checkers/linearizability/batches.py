@@ -33,7 +33,7 @@ from typing import Any, Final
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.linearizability.steps import ALTERED, NOWHERE, Steps, TooManyStatesError, Transitions
 from splitbrain.checkers.models import UNKNOWN
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 ELEMENTS: Final = 20_000_000
 """The size limit for all states together, about 0.7 GB. A value counts 1, a batch 2 and a state 8."""

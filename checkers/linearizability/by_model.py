@@ -19,8 +19,8 @@ from splitbrain.checkers.linearizability.prior_states import PriorStateFinder
 from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.steps import ALTERED, Undecided
 from splitbrain.checkers.linearizability.witness import WindowProof, build_whole_proof, find_small_proof
-from splitbrain.harness.history.op import process_name
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history.op import process_name
+from splitbrain.verdicts.verdict import Anomaly
 
 RULE: Final = "no-order"
 OTHERS_NAMED: Final = 5

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 
 import msgspec
 
+from splitbrain.base.deadline import TimeIsUp, checkpoint, deadline_after
 from splitbrain.checkers.core.calls import Call, group_by_key
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget
@@ -26,9 +27,8 @@ from splitbrain.checkers.linearizability.prior_states import add_prior_states
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.tally import Tally
 from splitbrain.checkers.models import Decision, Model
-from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history import Header, History
+from splitbrain.verdicts.verdict import Anomaly
 
 Rule = Callable[[Sequence[Call]], Decision]
 """Judges all calls on one object, including failed ones, in order of invocation."""

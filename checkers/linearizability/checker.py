@@ -23,6 +23,8 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import numpy as np
 
+from splitbrain.base.deadline import TimeIsUp, checkpoint, deadline_after
+from splitbrain.base.memory import gc_paused
 from splitbrain.checkers import models
 from splitbrain.checkers.certificates.registers import verify_registers
 from splitbrain.checkers.core.examples import EXAMPLES_MAX
@@ -39,11 +41,9 @@ from splitbrain.checkers.linearizability.zone_arrays import ZoneAnalysis
 from splitbrain.checkers.linearizability.zones import decide
 from splitbrain.checkers.models import Call, Decision, Model
 from splitbrain.checkers.models.declaration import get_key
-from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.operations import NEVER, OK
-from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Symptom, Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.operations import NEVER, OK
+from splitbrain.verdicts.verdict import Anomaly, Answer, Symptom, Verdict
 
 if TYPE_CHECKING:
     from splitbrain.checkers.certificates import Checks

@@ -44,10 +44,10 @@ from collections.abc import Generator
 from dataclasses import dataclass
 from typing import Final
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.linearizability.limits import Indeterminate, Lead, Limits, Mover, Option
 from splitbrain.checkers.linearizability.steps import NOWHERE, Steps, TransitionRow, insert_observers
 from splitbrain.checkers.linearizability.visits import Visits
-from splitbrain.harness.base.deadline import checkpoint
 
 PAUSE: Final = 2_000
 MEMORY: Final = 2_000_000

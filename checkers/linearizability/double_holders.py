@@ -15,13 +15,13 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.kinds import LOCK_ORDER, TWO_HOLDERS
 from splitbrain.checkers.core.symptoms import read_calls_by_key
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import NEVER, Interner
-from splitbrain.harness.verdicts.verdict import Symptom, SymptomCase, Verdict
+from splitbrain.history import History
+from splitbrain.history.operations import NEVER, Interner
+from splitbrain.verdicts.verdict import Symptom, SymptomCase, Verdict
 
 HOLDERS_MAX: Final = 50
 """How many earlier holders, and how many releases, are compared with each new grant."""

@@ -30,10 +30,10 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Final
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.linearizability.depth_first import Dead
 from splitbrain.checkers.linearizability.steps import NOWHERE, StepPath, Steps, insert_observers
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 PAUSE: Final = 2_000
 MEMORY: Final = 300_000

@@ -23,7 +23,7 @@ from operator import or_
 from typing import Final
 
 from splitbrain.checkers.linearizability.steps import Steps
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 REMEMBERED: Final = 100_000
 AT_ONCE: Final = 64

@@ -11,6 +11,8 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Final
 
+from splitbrain.base.deadline import checkpoint
+from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.core.calls import group_by_key, iterate_calls, refuse_unknown_functions
 from splitbrain.checkers.core.json_values import frozen, thawed
 from splitbrain.checkers.core.wording import format_value
@@ -18,9 +20,7 @@ from splitbrain.checkers.linearizability.batches import BatchTransitions
 from splitbrain.checkers.linearizability.steps import ALTERED, NOWHERE, Steps, TooManyStatesError, Transitions
 from splitbrain.checkers.models import IMPOSSIBLE, Call, Model
 from splitbrain.checkers.models.declaration import get_key
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.history import Header, History
+from splitbrain.history import Header, History
 
 STATES_NAMED: Final = 4
 """The maximum number of states that a sentence lists."""

@@ -25,10 +25,10 @@ from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.linearizability.objects import ModelObject
 from splitbrain.checkers.linearizability.steps import NOWHERE, TooManyStatesError
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 WAYS_MAX: Final = 400
 PARTIAL_WAYS_MAX: Final = 10 * WAYS_MAX

@@ -24,15 +24,15 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.linearizability.frontier import StepWindow, search_end_states
 from splitbrain.checkers.linearizability.objects import ModelObject, RecordedObject, join_states, prepare_object
 from splitbrain.checkers.linearizability.steps import TooManyStatesError
 from splitbrain.checkers.models import Call, Model
-from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history.header import Header
+from splitbrain.verdicts.verdict import Anomaly
 
 CALLS: Final = 20_000
 WORK: Final = 10_000

@@ -20,15 +20,15 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.core.calls import refuse_unknown_functions
 from splitbrain.checkers.linearizability.steps import Steps, Transitions
 from splitbrain.checkers.models.registers import REGISTER
-from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.history import History
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.operations import FAIL, NEVER, OK, Interner, Operations
-from splitbrain.harness.history.values import ValueTable
+from splitbrain.history import History
+from splitbrain.history.header import Header
+from splitbrain.history.op import Op
+from splitbrain.history.operations import FAIL, NEVER, OK, Interner, Operations
+from splitbrain.history.values import ValueTable
 
 READ: Final = 0
 NOT: Final = 1

@@ -45,7 +45,7 @@ from splitbrain.checkers.linearizability.steps import (
     settle_order,
     truncate_steps,
 )
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 WHOLE: Final = 4
 """When both run, the search in pieces gets one turn out of this many, and the search of the whole gets the rest."""

@@ -28,7 +28,7 @@ from typing import Final
 from splitbrain.checkers.linearizability.depth_first import Dead
 from splitbrain.checkers.linearizability.frontier import build_order_from_path, list_exits
 from splitbrain.checkers.linearizability.steps import StepPath, Steps, compute_end_state
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 BLOCK: Final = 100
 WAYS: Final = 4

@@ -20,7 +20,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.linearizability.register import CAS, NO_STEP, NO_VALUE, READ, RegisterColumns, RegisterSteps
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 _BEFORE_ALL = -2
 """P of a value that nobody has written. It is below -1, the event at which the write of the initial value ends."""

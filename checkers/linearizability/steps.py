@@ -17,7 +17,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 NOWHERE: Final = -1
 """The next state for an action that is impossible."""

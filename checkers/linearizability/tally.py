@@ -17,8 +17,8 @@ from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.wording import describe_key
-from splitbrain.harness.history import Header
-from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Anomaly, Answer, Verdict
+from splitbrain.history import Header
+from splitbrain.verdicts.verdict import UNDECIDED_KEYS_MAX, Anomaly, Answer, Verdict
 
 UNDECIDED_SHOWN: Final = 5
 REPORTED_EVERY: Final = 100

@@ -26,11 +26,11 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Final
 
+from splitbrain.base import clock
 from splitbrain.checkers.linearizability.depth_first import Dead
 from splitbrain.checkers.linearizability.frontier import StepWindow, list_end_states, search_frontier
 from splitbrain.checkers.linearizability.steps import Steps
-from splitbrain.harness.base import clock
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 EFFORT: Final = 10
 ATTEMPTS: Final = 2_000

@@ -16,9 +16,9 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.symptoms import read_calls_by_key
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.operations import FAIL
-from splitbrain.harness.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.operations import FAIL
+from splitbrain.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, Verdict
 
 UNDELETED: Final = AnomalyKind(
     name="undeleted",

@@ -28,7 +28,7 @@ from operator import attrgetter
 
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
 from splitbrain.checkers.linearizability.register import NO_VALUE, NOT, READ, WRITE, RegisterSteps
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 VIRTUAL = -1
 """The step that wrote the initial value, before everything."""

@@ -12,13 +12,13 @@ from functools import cache
 from importlib import import_module
 from typing import Final
 
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import frozen
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.models.decision import Decision, blame_calls
 from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, observation
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError
 
 __all__ = [
     "IMPOSSIBLE",

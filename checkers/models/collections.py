@@ -15,8 +15,8 @@ from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, Sentinel, keep_maximal, observation
 from splitbrain.checkers.models.deferred import create_checker, create_linearizability, import_checkers, import_rule
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.operations import FAIL
+from splitbrain.history.header import Header
+from splitbrain.history.operations import FAIL
 
 
 def _step_take(state: tuple[Any, ...], call: Call, end: int) -> Any:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import thawed
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.verdicts.verdict import Anomaly
 
 Order = list[int]
 """Invocations, in an order that explains every result and obeys real time."""

@@ -27,9 +27,9 @@ from splitbrain.checkers.core.json_values import frozen
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.models.decision import Decision
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.operations import FAIL, INFO, OK
-from splitbrain.harness.verdicts.verdict import AnomalyKind
+from splitbrain.history.header import Header
+from splitbrain.history.operations import FAIL, INFO, OK
+from splitbrain.verdicts.verdict import AnomalyKind
 
 
 class Sentinel:

@@ -18,7 +18,7 @@ from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.models.decision import Decision
 from splitbrain.checkers.models.declaration import CheckerChoice, FastRule
-from splitbrain.harness.history.header import Header
+from splitbrain.history.header import Header
 
 
 def import_rule(location: str) -> FastRule:

@@ -8,7 +8,7 @@ from typing import Final
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.models.declaration import Model
 from splitbrain.checkers.models.deferred import create_checker, import_checkers
-from splitbrain.harness.history.header import Header
+from splitbrain.history.header import Header
 
 
 def _choose_kafka_checkers(_: Header, functions: Collection[str]) -> list[Checker]:

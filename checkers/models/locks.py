@@ -10,8 +10,8 @@ from splitbrain.checkers.core.json_values import Truth
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model
 from splitbrain.checkers.models.deferred import import_checkers, import_rule
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.operations import FAIL
+from splitbrain.history.header import Header
+from splitbrain.history.operations import FAIL
 
 
 def _step_mutex(held: bool, call: Call) -> Any:

@@ -17,8 +17,8 @@ from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, Sentinel, describe_call, keep_maximal
 from splitbrain.checkers.models.deferred import create_checker, create_linearizability, import_checkers
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.operations import FAIL
+from splitbrain.history.header import Header
+from splitbrain.history.operations import FAIL
 
 _READS: Final = ("read", "r")
 ANSWERS_MAX: Final = 16

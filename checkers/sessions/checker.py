@@ -30,6 +30,8 @@ from typing import Any, Final
 
 import numpy as np
 
+from splitbrain.base.deadline import TimeIsUp, overtime
+from splitbrain.base.words import format_count
 from splitbrain.checkers.certificates.sessions import verify_sessions
 from splitbrain.checkers.core.calls import select_anomalies
 from splitbrain.checkers.core.examples import EXAMPLES_MAX, group_by_name, list_unlisted, with_anomalies
@@ -54,10 +56,8 @@ from splitbrain.checkers.sessions.exact import Findings
 from splitbrain.checkers.sessions.explain import INTEGRITY, WRITE_ORDER, SessionExplainer
 from splitbrain.checkers.sessions.kinds import KINDS
 from splitbrain.checkers.sessions.trace import NOTHING, ReadTrace, build_trace
-from splitbrain.harness.base.deadline import TimeIsUp, overtime
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict, answers_by_guarantee
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict, answers_by_guarantee
 
 KEYS_NAMED_MAX: Final = 3
 Spent = Callable[[], bool]

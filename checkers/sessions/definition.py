@@ -20,8 +20,8 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from splitbrain.harness.history import Header
-from splitbrain.harness.verdicts.verdict import Answer, Verdict
+from splitbrain.history import Header
+from splitbrain.verdicts.verdict import Answer, Verdict
 
 RYW: Final = "read-your-writes"
 MR: Final = "monotonic-reads"

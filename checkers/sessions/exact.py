@@ -26,12 +26,12 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.sessions.arrange import Lists, OrderConditions, Wait, arrange
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
 from splitbrain.checkers.sessions.likely_order import rank_writes_by_time
 from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, Column, ReadTrace
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 Clock = NDArray[np.int32]
 """Shape (width,), or (reads, width) for a block of reads. `_VectorClocks` says what the columns mean."""

@@ -23,8 +23,8 @@ from splitbrain.checkers.sessions.arrange import Wait
 from splitbrain.checkers.sessions.definition import GUARANTEES, Rules
 from splitbrain.checkers.sessions.paths import RETURNED, Hop, find_earlier_read, find_path
 from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, ImpossibleRead, ReadTrace
-from splitbrain.harness.history.op import process_name
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history.op import process_name
+from splitbrain.verdicts.verdict import Anomaly
 
 INTEGRITY: Final = "read-integrity"
 """The guarantee that an impossible read violates. All session guarantees presuppose it."""

@@ -21,11 +21,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 
+from splitbrain.base.deadline import checkpoint, with_checkpoints
 from splitbrain.checkers.core.graphs import walk_topologically
 from splitbrain.checkers.sessions.moves import NOTHING, Moves
 from splitbrain.checkers.sessions.saturation import Saturation
-from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 Versions = Mapping[int, Sequence[int]]
 """Key → its writes, in order."""

@@ -7,7 +7,7 @@ from itertools import combinations
 from typing import Final
 
 from splitbrain.checkers.sessions.definition import GUARANTEES
-from splitbrain.harness.verdicts.verdict import AnomalyKind
+from splitbrain.verdicts.verdict import AnomalyKind
 
 
 def _list_combined_kinds() -> Iterator[AnomalyKind]:

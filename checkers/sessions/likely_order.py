@@ -23,7 +23,7 @@ import numpy as np
 
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
 from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, UNKNOWN, Column, Marks, ReadTrace, pair_codes
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 
 def rank_writes_by_time(trace: ReadTrace) -> Column:

@@ -15,10 +15,10 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.core.json_values import Token, to_token
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
+from splitbrain.history import History
+from splitbrain.history.operations import FAIL, INFO, NEVER, OK
 
 NOTHING: Final = ("nothing",)
 """In `finds`, any value is accepted; in `leaves`, nothing is written. No JSON value has this token."""

@@ -20,9 +20,9 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.core.graphs import find_shortest_path, walk_topologically
 from splitbrain.checkers.sessions.moves import NOTHING, Moves
-from splitbrain.harness.base.deadline import checkpoint
 
 CLOCKS_BYTES_MAX: Final = 1 << 30
 ROUNDS_MAX: Final = 1_000

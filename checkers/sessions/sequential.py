@@ -28,6 +28,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from splitbrain.base.deadline import overtime
 from splitbrain.checkers.certificates.sequential import verify_sequential
 from splitbrain.checkers.core.json_values import Token
 from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
@@ -36,9 +37,8 @@ from splitbrain.checkers.sessions.guesses import guess_by_known_edges, guess_ord
 from splitbrain.checkers.sessions.kinds import KINDS
 from splitbrain.checkers.sessions.moves import NOTHING, Moves
 from splitbrain.checkers.sessions.saturation import MoveEdge, Saturation
-from splitbrain.harness.base.deadline import overtime
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 STATES_BYTES_MAX: Final = 1 << 29
 STATE_BYTES: Final = 100

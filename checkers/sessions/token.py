@@ -21,16 +21,16 @@ from bisect import bisect_right
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from splitbrain.base.deadline import with_checkpoints
 from splitbrain.checkers.certificates.token import verify_token
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version
-from splitbrain.harness.base.deadline import with_checkpoints
-from splitbrain.harness.history import History
-from splitbrain.harness.history.op import Op, Version
-from splitbrain.harness.history.operations import OK
-from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+from splitbrain.history import History
+from splitbrain.history.op import Op, Version
+from splitbrain.history.operations import OK
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 KINDS: Final = (
     AnomalyKind(

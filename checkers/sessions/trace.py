@@ -34,8 +34,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.core.json_values import Token, to_token
-from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import FAIL, NEVER, OK, Operations
+from splitbrain.history import History
+from splitbrain.history.operations import FAIL, NEVER, OK, Operations
 
 Column = NDArray[np.int64]
 """A one-dimensional array of int64."""

@@ -39,9 +39,9 @@ from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerIn
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version
 from splitbrain.checkers.staleness.samples import Samples, collect_samples
 from splitbrain.checkers.staleness.zones import FOREVER, KeyZones
-from splitbrain.harness.history import History
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.history.faults import fault_windows
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 PARTS_MAX: Final = 50
 AFTER_MS: Final = (0, 1, 10, 100, 1_000, 10_000)

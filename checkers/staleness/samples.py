@@ -16,8 +16,8 @@ from numpy.typing import NDArray
 from splitbrain.checkers.sessions.trace import NOTHING, UNKNOWN, Column, ReadTrace, build_trace
 from splitbrain.checkers.staleness.missed import FinishedWrites, MissedCounts, ReadsToJudge, count_missed
 from splitbrain.checkers.staleness.zones import FOREVER, KeyOperations
-from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history import History
+from splitbrain.history.operations import NEVER
 
 
 class UnversionedKey(NamedTuple):

@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.base.deadline import checkpoint
 
 SEARCHED_MAX: Final = 40
 K_MAX: Final = 8

@@ -21,14 +21,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
+from splitbrain.base.deadline import with_checkpoints
 from splitbrain.checkers.certificates.invariants import verify_bank
 from splitbrain.checkers.core.calls import Call, iterate_calls
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.harness.base.deadline import with_checkpoints
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 ACCOUNTS_SHOWN_MAX: Final = 10
 KINDS: Final = (

@@ -28,6 +28,9 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
+from splitbrain.base.deadline import TimeIsUp, deadline_after, overtime
+from splitbrain.base.errors import UsageError
+from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates.transactions import EVENTS_PER_S, verify_transactions
 from splitbrain.checkers.core.examples import group_by_name, with_anomalies
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, CheckerInfo
@@ -48,12 +51,9 @@ from splitbrain.checkers.transactions.window import TransactionWindow
 from splitbrain.checkers.transactions.witness import WitnessShrinker
 from splitbrain.checkers.transactions.witness_wording import WitnessWriter
 from splitbrain.checkers.transactions.wording import PHANTOM, AnomalyWriter
-from splitbrain.harness.base.deadline import TimeIsUp, deadline_after, overtime
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.operations import OK
-from splitbrain.harness.verdicts.guarantees import (
+from splitbrain.history import Header, History
+from splitbrain.history.operations import OK
+from splitbrain.verdicts.guarantees import (
     CAUSAL,
     COMMITTED,
     LEVELS,
@@ -71,7 +71,7 @@ from splitbrain.harness.verdicts.guarantees import (
     list_broken_levels,
     select_weakest,
 )
-from splitbrain.harness.verdicts.verdict import SEARCH_INCOMPLETE, Anomaly, Answer, Verdict
+from splitbrain.verdicts.verdict import SEARCH_INCOMPLETE, Anomaly, Answer, Verdict
 
 TRANSACTIONS: Final = "transactions"
 """The guarantee that transactions keep the level that was asked for."""

@@ -30,7 +30,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.base.deadline import checkpoint
 
 Arc = tuple[int, int]
 ACTIVITY_GROWTH: Final = 1.05

@@ -1,6 +1,6 @@
 """Reads a large file of transactions straight into columns, without an object per operation.
 
-    read_transactions(Path("history.jsonl"))     a `LongHistory`, or None: use `harness.history.reader` instead
+    read_transactions(Path("history.jsonl"))     a `LongHistory`, or None: use `splitbrain.history.reader` instead
 
 It accepts only the common kind of large file: JSON lines in order, in which every client operation is a `txn`, keys are
 strings or integers, and values are integers. The general reader handles all other files, and explains errors. Both
@@ -24,6 +24,8 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.base.deadline import checkpoint
+from splitbrain.base.memory import gc_paused, keep_pages
 from splitbrain.checkers.transactions.table import (
     HUGE,
     NULL,
@@ -38,18 +40,16 @@ from splitbrain.checkers.transactions.table import (
     concat_ranges,
     find_offsets,
 )
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.base.memory import gc_paused, keep_pages
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.columnar import find_completions
-from splitbrain.harness.history.events import Events
-from splitbrain.harness.history.fields import HarmlessFields
-from splitbrain.harness.history.files import open_for_jumps
-from splitbrain.harness.history.normalize import TimeCheck, is_in_order
-from splitbrain.harness.history.op import NEMESIS, Op, Version
-from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operations
-from splitbrain.harness.history.reader import describe_truncation, drop_cut_line, override_header, read_header
-from splitbrain.harness.history.validate import MODELS, MalformedError
+from splitbrain.history import Header, History
+from splitbrain.history.columnar import find_completions
+from splitbrain.history.events import Events
+from splitbrain.history.fields import HarmlessFields
+from splitbrain.history.files import open_for_jumps
+from splitbrain.history.normalize import TimeCheck, is_in_order
+from splitbrain.history.op import NEMESIS, Op, Version
+from splitbrain.history.operations import FAIL, INFO, NEVER, OK, Operations
+from splitbrain.history.reader import describe_truncation, drop_cut_line, override_header, read_header
+from splitbrain.history.validate import MODELS, MalformedError
 
 BLOCK_BYTES: Final = 1 << 22
 # The kinds of event, besides the outcomes OK, FAIL and INFO.

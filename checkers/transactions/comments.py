@@ -15,15 +15,15 @@ from __future__ import annotations
 from collections.abc import Hashable, Set
 from dataclasses import dataclass
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.certificates.invariants import verify_comments
 from splitbrain.checkers.core.calls import Call, iterate_calls
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 
 @dataclass(frozen=True)

@@ -14,6 +14,7 @@ from collections import defaultdict
 
 import numpy as np
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.transactions.dependencies import WR, WW, Edges
 from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts
@@ -21,8 +22,7 @@ from splitbrain.checkers.transactions.graph_arrays import list_real_time_edges, 
 from splitbrain.checkers.transactions.inference import ImpossibleError
 from splitbrain.checkers.transactions.possible_writers import RegisterProblem
 from splitbrain.checkers.transactions.table import Ints
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.verdicts.guarantees import REAL_TIME, SESSION
+from splitbrain.verdicts.guarantees import REAL_TIME, SESSION
 
 
 def build_committed_graph(facts: Facts, edges: Edges) -> DependencyGraph:

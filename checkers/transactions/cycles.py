@@ -26,12 +26,12 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from splitbrain.base.deadline import TimeIsUp, checkpoint, overtime
 from splitbrain.checkers.core.graphs import find_shortest_path, walk_topologically
 from splitbrain.checkers.transactions.dependencies import RT, RW, SO, THROUGH, WR, WW, WW_UNLESS_LOST, Edges
 from splitbrain.checkers.transactions.graph_arrays import list_real_time_edges, list_session_edges
 from splitbrain.checkers.transactions.table import Ints, TransactionTable
-from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, overtime
-from splitbrain.harness.verdicts.guarantees import (
+from splitbrain.verdicts.guarantees import (
     COMMITTED,
     NO_ORDER,
     PARALLEL,

@@ -12,6 +12,7 @@ from typing import Final
 
 import numpy as np
 
+from splitbrain.base.deadline import TimeIsUp, checkpoint
 from splitbrain.checkers.transactions.cycles import Cycle, find_weakest_cycles
 from splitbrain.checkers.transactions.dependencies import Edges
 from splitbrain.checkers.transactions.graph_arrays import (
@@ -22,9 +23,8 @@ from splitbrain.checkers.transactions.graph_arrays import (
     sort_components,
 )
 from splitbrain.checkers.transactions.table import Ints, Mask, TransactionTable
-from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
-from splitbrain.harness.history.operations import NEVER
-from splitbrain.harness.verdicts.guarantees import REAL_TIME, SESSION, Level
+from splitbrain.history.operations import NEVER
+from splitbrain.verdicts.guarantees import REAL_TIME, SESSION, Level
 
 COMPONENTS_MAX: Final = 100
 """Cycles are reported for at most this many strongly connected components."""

@@ -18,16 +18,16 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from splitbrain.base.deadline import with_checkpoints
 from splitbrain.checkers.certificates.durable_appends import verify_durable_appends
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain
-from splitbrain.harness.base.deadline import with_checkpoints
-from splitbrain.harness.history import History
-from splitbrain.harness.history.op import FINAL_READS
-from splitbrain.harness.history.operations import NEVER, OK
-from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+from splitbrain.history import History
+from splitbrain.history.op import FINAL_READS
+from splitbrain.history.operations import NEVER, OK
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 GUARANTEE: Final = "durability"
 LOST: Final = AnomalyKind(

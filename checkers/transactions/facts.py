@@ -38,9 +38,9 @@ from splitbrain.checkers.transactions.table import (
     find_offsets,
     mark_run_starts,
 )
-from splitbrain.harness.history.operations import FAIL, INFO, OK
-from splitbrain.harness.history.scans import select_rows
-from splitbrain.harness.verdicts.guarantees import ATOMIC, COMMITTED, PARALLEL, UNCOMMITTED
+from splitbrain.history.operations import FAIL, INFO, OK
+from splitbrain.history.scans import select_rows
+from splitbrain.verdicts.guarantees import ATOMIC, COMMITTED, PARALLEL, UNCOMMITTED
 
 FINDINGS_MAX: Final = 100
 """At most this many findings of each rule are kept in detail."""

@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 
 from splitbrain.checkers.core.graphs import walk_components
 from splitbrain.checkers.transactions.table import Ints
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 TICKS_PER_EVENT: Final = 1 << 20
 """Leaves room for a long chain of transactions between two consecutive events of the history."""

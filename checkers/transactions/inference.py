@@ -24,10 +24,10 @@ from typing import Final, Literal
 
 import numpy as np
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.transactions.possible_writers import INITIAL, RegisterProblem
 from splitbrain.checkers.transactions.precedence import ContradictionError, Precedence
 from splitbrain.checkers.transactions.table import Ints
-from splitbrain.harness.base.deadline import checkpoint
 
 PASSES_MAX: Final = 60
 """Stopping before the fixpoint is safe. It only leaves more to the search."""

@@ -7,7 +7,7 @@ from itertools import product
 from typing import Final
 
 from splitbrain.checkers.transactions.cycles import NAMES, SUFFIXES
-from splitbrain.harness.verdicts.verdict import AnomalyKind
+from splitbrain.verdicts.verdict import AnomalyKind
 
 _CYCLE_HEADLINES: Final = {
     "G0": "Transactions overwrote each other in a cycle",

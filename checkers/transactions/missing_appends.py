@@ -18,13 +18,13 @@ from bisect import bisect_right
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.symptoms import ROWS_MAX, read_call
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import History, Operations
-from splitbrain.harness.history.operations import Interner
-from splitbrain.harness.verdicts.guarantees import STRICT
-from splitbrain.harness.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, Verdict
+from splitbrain.history import History, Operations
+from splitbrain.history.operations import Interner
+from splitbrain.verdicts.guarantees import STRICT
+from splitbrain.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, Verdict
 
 ELEMENTS_MAX: Final = 5_000_000
 READS_MIN: Final = 3

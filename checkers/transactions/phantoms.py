@@ -14,7 +14,7 @@ import numpy as np
 
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.table import READ, TransactionTable
-from splitbrain.harness.history.operations import FAIL
+from splitbrain.history.operations import FAIL
 
 
 def allow_phantoms(facts: Facts) -> TransactionTable:

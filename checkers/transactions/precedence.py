@@ -25,9 +25,9 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.transactions.table import Ints, Mask, mark_run_starts
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.history.operations import NEVER
 
 ClockRows = NDArray[np.int32]
 """Shape (nodes, chains): one vector clock in each row."""

@@ -19,8 +19,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from splitbrain.harness.history.op import encode_canonical
-from splitbrain.harness.history.scans import SCANS, is_in_range, matches
+from splitbrain.history.op import encode_canonical
+from splitbrain.history.scans import SCANS, is_in_range, matches
 
 STEPS_MAX: Final = 2_000_000
 """The maximum number of steps in a history after the expansion."""

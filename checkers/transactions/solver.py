@@ -19,11 +19,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+from splitbrain.base.deadline import checkpoint, overtime
 from splitbrain.checkers.core.graphs import find_shortest_path, walk_topologically
 from splitbrain.checkers.transactions.cycles import Cycle, CycleEdge
 from splitbrain.checkers.transactions.dependencies import RW, WW
-from splitbrain.harness.base.deadline import checkpoint, overtime
-from splitbrain.harness.verdicts.guarantees import PARALLEL, SNAPSHOT
+from splitbrain.verdicts.guarantees import PARALLEL, SNAPSHOT
 
 TRIES_MAX: Final = 3_000
 """How many pairs the search tries both ways."""

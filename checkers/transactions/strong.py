@@ -19,6 +19,7 @@ from typing import Final
 
 import numpy as np
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.transactions.cycles import Cycle, CycleEdge, list_order_edges, remove_barriers, separate_hubs
 from splitbrain.checkers.transactions.dependencies import (
     RW,
@@ -32,8 +33,7 @@ from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.solver import NoOrderProof, Polygraph, WriterPair
 from splitbrain.checkers.transactions.table import Ints
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.verdicts.guarantees import REAL_TIME, SERIAL, SESSION, SNAPSHOT, Level
+from splitbrain.verdicts.guarantees import REAL_TIME, SERIAL, SESSION, SNAPSHOT, Level
 
 NODES_MAX: Final = 12_000
 """The solver gets at most this many transactions, because it needs nodes² bits."""

@@ -22,9 +22,9 @@ from numpy.typing import NDArray
 
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.transactions.scans import expand_scans
-from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import OK
-from splitbrain.harness.history.scans import SCANS
+from splitbrain.history import History
+from splitbrain.history.operations import OK
+from splitbrain.history.scans import SCANS
 
 READ = 0
 APPEND = 1

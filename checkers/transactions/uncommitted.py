@@ -23,7 +23,7 @@ from splitbrain.checkers.transactions.dependencies import WW, Edges, find_depend
 from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
 from splitbrain.checkers.transactions.table import NO_LIST, find_offsets
-from splitbrain.harness.history.operations import OK
+from splitbrain.history.operations import OK
 
 ORDER_RULES: Final = ("incompatible-order", "write-order")
 

@@ -30,15 +30,15 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.base.deadline import TimeIsUp, checkpoint, overtime
 from splitbrain.checkers.core.graphs import find_shortest_path
 from splitbrain.checkers.transactions.cycles import STARTS_MAX, Cycle, CycleEdge
 from splitbrain.checkers.transactions.dependencies import FORCED, RW, SO, WR, WW, Edges
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph_arrays import TICKS_PER_EVENT, find_earliest_times, sort_components
 from splitbrain.checkers.transactions.table import Ints
-from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, overtime
-from splitbrain.harness.history.operations import OK
-from splitbrain.harness.verdicts.guarantees import CAUSAL, MONOTONIC, SESSION, Level
+from splitbrain.history.operations import OK
+from splitbrain.verdicts.guarantees import CAUSAL, MONOTONIC, SESSION, Level
 
 CLOCKS_MAX: Final = 400_000_000
 CYCLES_MAX: Final = 100

@@ -27,11 +27,11 @@ from msgspec.structs import replace
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.checkers.transactions.table import SINGLE_STEPS
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.events import EventSubset
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.scans import SCANS, WRITES
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history import Header, History
+from splitbrain.history.events import EventSubset
+from splitbrain.history.op import Op
+from splitbrain.history.scans import SCANS, WRITES
+from splitbrain.verdicts.verdict import Anomaly
 
 WINDOW: Final = 1_200
 EVERY: Final = 200

@@ -20,14 +20,14 @@ from typing import Final
 
 import numpy as np
 
+from splitbrain.base.deadline import TimeIsUp
 from splitbrain.checkers.transactions.committed import order_commits
 from splitbrain.checkers.transactions.conditions import OpenConditionsError
 from splitbrain.checkers.transactions.inference import ImpossibleError
 from splitbrain.checkers.transactions.possible_writers import RegisterProblem, TooManyWritersError
 from splitbrain.checkers.transactions.registers import find_order
 from splitbrain.checkers.transactions.table import Ints, Mask
-from splitbrain.harness.base.deadline import TimeIsUp
-from splitbrain.harness.verdicts.guarantees import COMMITTED, MONOTONIC, REAL_TIME, SESSION, UNCOMMITTED, Level
+from splitbrain.verdicts.guarantees import COMMITTED, MONOTONIC, REAL_TIME, SESSION, UNCOMMITTED, Level
 
 FIRST_WINDOW: Final = 60
 """In a longer history, shrinking starts from a window of this many transactions around the blamed ones."""

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from splitbrain.base.words import join_words
 from splitbrain.checkers.transactions.cycles import NAMES, SUFFIXES
 from splitbrain.checkers.transactions.table import WRITE
 from splitbrain.checkers.transactions.witness import Witness
@@ -24,8 +25,7 @@ from splitbrain.checkers.transactions.wording import (
     format_key,
     name_transactions,
 )
-from splitbrain.harness.base.words import join_words
-from splitbrain.harness.verdicts.guarantees import (
+from splitbrain.verdicts.guarantees import (
     ATOMIC,
     CAUSAL,
     COMMITTED,
@@ -37,7 +37,7 @@ from splitbrain.harness.verdicts.guarantees import (
     SNAPSHOT,
     Level,
 )
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.verdicts.verdict import Anomaly
 
 DESCRIBED_MAX: Final = 100
 """A larger witness, as is left when time runs out, is only counted in the sentence."""

@@ -21,9 +21,9 @@ from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
 from splitbrain.checkers.transactions.scans import get_initial
 from splitbrain.checkers.transactions.solver import NoOrderProof, WriterPair
 from splitbrain.checkers.transactions.table import APPEND, READ
-from splitbrain.harness.history.operations import OK
-from splitbrain.harness.verdicts.guarantees import ATOMIC, CAUSAL, MONOTONIC, Level
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history.operations import OK
+from splitbrain.verdicts.guarantees import ATOMIC, CAUSAL, MONOTONIC, Level
+from splitbrain.verdicts.verdict import Anomaly
 
 SHOWN_MAX: Final = 12
 """Elements of a list that a sentence shows."""

@@ -15,22 +15,22 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final
 
+from splitbrain.base import registry
 from splitbrain.harness import cli
-from splitbrain.harness.base import registry
 from splitbrain.harness.campaigns.night.known_anomalies import KnownAnomaly, read_entries
 from splitbrain.harness.cli import demo, matrix, run_options, runs
 from splitbrain.harness.cli.listing import find_workloads
 from splitbrain.harness.faults.catalogue import general_faults, usable_faults
 from splitbrain.harness.faults.fault import FaultKind
-from splitbrain.harness.interfaces.arguments import Parser, add_options
-from splitbrain.harness.interfaces.environment_kind import all_environments
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.findings import list_installed_kinds
 from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import select
-from splitbrain.harness.verdicts.fault_facts import FaultFacts
+from splitbrain.interfaces.arguments import Parser, add_options
+from splitbrain.interfaces.environment_kind import all_environments
+from splitbrain.interfaces.protocols import Option
+from splitbrain.interfaces.system import System
+from splitbrain.verdicts.fault_facts import FaultFacts
 
 HERE: Final = Path(__file__).parent
 NOTICE: Final = "<!-- `make reference` writes this page from the code. Change the code, not the page. -->"

@@ -14,15 +14,15 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Final, Literal, NamedTuple
 
+from splitbrain.base.errors import UsageError
+from splitbrain.base.words import name_some
 from splitbrain.harness.archive.index import RECORD
 from splitbrain.harness.archive.jobs import CountedJob, Job
 from splitbrain.harness.archive.manifests import Manifest, is_manifest_folder
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.words import name_some
-from splitbrain.harness.history.files import is_packed, open_history
-from splitbrain.harness.verdicts.verdict import FAILED
+from splitbrain.history.files import is_packed, open_history
+from splitbrain.verdicts.verdict import FAILED
 
 NAMED_MAX: Final = 10
 MEANINGS: Final = {1: "found a violation or a surprise", 2: "left something undecided", 255: "had runs that failed"}

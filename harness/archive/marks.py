@@ -16,8 +16,8 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.harness.base.errors import StoreError, UsageError
-from splitbrain.harness.base.memory import read_bounded
+from splitbrain.base.errors import StoreError, UsageError
+from splitbrain.base.memory import read_bounded
 
 KNOWN: Final = "known.toml"
 EMPTY_LIST: Final = re.compile(r"^[ \t]*known *= *\[\s*\]", re.MULTILINE)

@@ -14,6 +14,8 @@ from pathlib import Path
 
 import msgspec
 
+from splitbrain.base import clock
+from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.evidence import NightEvidence, NightGap, find_gaps
 from splitbrain.harness.archive.jobs import (
@@ -29,8 +31,6 @@ from splitbrain.harness.archive.manifests import is_manifest_folder
 from splitbrain.harness.archive.marks import KnownFinding
 from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Record, day_of, name_night
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import StoreError, UsageError
 
 
 @dataclass(frozen=True)

@@ -13,8 +13,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from splitbrain.harness.plan import Setting
-from splitbrain.harness.verdicts.verdict import Outcome
+from splitbrain.plan import Setting
+from splitbrain.verdicts.verdict import Outcome
 
 NO_FAULT: Final = "none"
 DECIDED: Final = ("valid", "violation")

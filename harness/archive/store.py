@@ -32,16 +32,16 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from splitbrain.base import clock
+from splitbrain.base.errors import StoreError, UsageError
+from splitbrain.base.memory import read_bounded
+from splitbrain.base.output import escape_unencodable, warn
+from splitbrain.base.redaction import redact, redact_file
+from splitbrain.base.system_files import short_name
 from splitbrain.harness.archive import trust
-from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import StoreError, UsageError
-from splitbrain.harness.base.memory import read_bounded
-from splitbrain.harness.base.output import escape_unencodable, warn
-from splitbrain.harness.base.redaction import redact, redact_file
-from splitbrain.harness.base.system_files import short_name
-from splitbrain.harness.history.files import HISTORY, PACKED, pack
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.history.files import HISTORY, PACKED, pack
+from splitbrain.plan import Plan
+from splitbrain.verdicts.result import Result
 
 T = TypeVar("T")
 _MEMBERS_MAX: Final = 10_000

@@ -34,7 +34,7 @@ from splitbrain.harness.archive.record import (
     finding_id,
     format_settings,
 )
-from splitbrain.harness.verdicts.verdict import are_enough_decided
+from splitbrain.verdicts.verdict import are_enough_decided
 
 State = Literal["new", "open", "flaky", "untested", "resolved", "known"]
 STATES: Final[tuple[State, ...]] = ("new", "open", "flaky", "untested", "resolved", "known")

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.base.system_files import find_state_folder
-from splitbrain.harness.plan import Plan
+from splitbrain.base.system_files import find_state_folder
+from splitbrain.plan import Plan
 
 
 def remember(stored: Plan) -> None:

@@ -13,11 +13,9 @@ from functools import cache
 from pathlib import Path
 from typing import ClassVar, Final, Generic, TypeVar
 
+from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.harness.archive.record import DECIDED, Record
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.errors import StoreError, UsageError
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing.keep import keep
 from splitbrain.harness.publishing.pages import current_versions
 from splitbrain.harness.runs.execute import Detail, execute, judge_remains
@@ -26,7 +24,9 @@ from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test, find_system, resolve
-from splitbrain.harness.verdicts.verdict import Outcome
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.plan import Plan
+from splitbrain.verdicts.verdict import Outcome
 
 Facts = TypeVar("Facts")
 STUCK_S: Final = 20.0

@@ -23,14 +23,14 @@ from typing import Any, Final, TypeVar
 
 import cloudpickle
 
-from splitbrain.harness.base.errors import InfrastructureError, UsageError, describe_installation
-from splitbrain.harness.base.workers import open_pool
+from splitbrain.base.errors import InfrastructureError, UsageError, describe_installation
+from splitbrain.base.workers import open_pool
 from splitbrain.harness.campaigns import supervisor
 from splitbrain.harness.campaigns.cases import Case, CaseResult
 from splitbrain.harness.campaigns.headroom import Headroom, JobRange
 from splitbrain.harness.campaigns.options import DASK, TLS
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.plan import Plan
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.plan import Plan
 
 T = TypeVar("T")
 DISMISS_S: Final = 30.0

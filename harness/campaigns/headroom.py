@@ -14,7 +14,7 @@ import sys
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from splitbrain.harness.base import clock
+from splitbrain.base import clock
 
 WINDOW_S: Final = 9.0
 """The load is averaged over at least this time, which spans a fault and the work after it."""

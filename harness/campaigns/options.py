@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from splitbrain.harness.interfaces import arguments
+from splitbrain.interfaces import arguments
 
 T = TypeVar("T")
 DASK: Final = "dask://"

@@ -19,18 +19,14 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.base import clock
+from splitbrain.base.errors import SplitbrainError, StoreError, UsageError
+from splitbrain.base.words import format_count
 from splitbrain.harness.archive.store import Run, create_run
-from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import SplitbrainError, StoreError, UsageError
-from splitbrain.harness.base.words import format_count
 from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import Campaign, run_campaign
 from splitbrain.harness.campaigns.tally import RunTally
-from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import read_plan
 from splitbrain.harness.publishing.keep import begin_run, keep, write_reports
 from splitbrain.harness.publishing.stories import build_run_story, list_finished, read_result
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
@@ -51,10 +47,14 @@ from splitbrain.harness.shrink.suspects import (
     find_suspects,
     guess_excerpts,
 )
-from splitbrain.harness.verdicts.anomalies import list_anomalies
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.history.reader import read_history
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.plan import Plan
+from splitbrain.plan.plan import read_plan
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.stored import EXPERIMENTS_FILE, ExperimentResults, read_experiments
+from splitbrain.verdicts.anomalies import list_anomalies
+from splitbrain.verdicts.result import Result
 
 REAL_LIMIT_S: Final = 300.0
 SIMULATED_LIMIT_S: Final = 60.0

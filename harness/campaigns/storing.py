@@ -16,18 +16,18 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.base import shutdown
+from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run, create_run
-from splitbrain.harness.base import shutdown
-from splitbrain.harness.base.errors import StoreError, UsageError
 from splitbrain.harness.campaigns.cases import Case, CaseResult
 from splitbrain.harness.judging.outcome import build_failed_result
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing import records
 from splitbrain.harness.publishing.keep import write_result
 from splitbrain.harness.publishing.stories import build_story_without_history
 from splitbrain.harness.runs.repeat_command import repeat_command
-from splitbrain.harness.verdicts.verdict import FAILED
+from splitbrain.plan import Plan
+from splitbrain.verdicts.verdict import FAILED
 
 RUN_ID: Final = re.compile(r"\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)
 PATH_PART: Final = re.compile(r"(?!\.)[^/\\\x00-\x1f]{1,200}")

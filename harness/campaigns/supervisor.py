@@ -21,17 +21,17 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any, Final
 
+from splitbrain.base import clock, shutdown
+from splitbrain.base.child_process import ChildProcess
+from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.archive.store import Run, create_run
-from splitbrain.harness.base import clock, shutdown
-from splitbrain.harness.base.child_process import ChildProcess
-from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
 from splitbrain.harness.campaigns.worker import HardLimit
-from splitbrain.harness.interfaces.environment_kind import CleanupRequest, environment_traits
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.randomness import set_order
 from splitbrain.harness.runs.execute import scratch_folder
-from splitbrain.harness.verdicts.verdict import FAILED
+from splitbrain.interfaces.environment_kind import CleanupRequest, environment_traits
+from splitbrain.plan import Plan
+from splitbrain.randomness import set_order
+from splitbrain.verdicts.verdict import FAILED
 
 START_LIMIT: Final = HardLimit("start", 120.0)
 """For importing and resolving, until the first phase begins."""

@@ -13,17 +13,17 @@ from dataclasses import dataclass, replace
 from multiprocessing.connection import Connection
 from typing import Any, Final
 
-from splitbrain.harness.base import clock, output, redaction, shutdown, system_files
-from splitbrain.harness.base.errors import SplitbrainError
+from splitbrain.base import clock, output, redaction, shutdown, system_files
+from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, MistakeInPlanError, WorkerContext
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.audit import limit_final_audit_s
 from splitbrain.harness.runs.controller import DEADLINES_S
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.processor_limit import estimate_cost_s
 from splitbrain.harness.runs.quiet_period import SILENCE_S
 from splitbrain.harness.runs.resolve import enter_namespace, find_system
+from splitbrain.history.op import Op
+from splitbrain.plan import Plan
 
 IDLE_S: Final = 300.0
 """A worker without a case for this long exits. On a Dask cluster, nothing else ends it if the client was killed."""

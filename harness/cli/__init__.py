@@ -86,7 +86,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             return 0
         except (AttributeError, OSError):  # standard output is closed or full, which is handled below
             pass
-    from splitbrain.harness.base import output, shutdown
+    from splitbrain.base import output, shutdown
 
     shutdown.leftovers.clear()
     shutdown.manual_undos.clear()
@@ -98,8 +98,8 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _run_command(arguments: list[str], *, owns_process: bool) -> int:
-    from splitbrain.harness.base import output, plugin_files, redaction, registry, shutdown
-    from splitbrain.harness.base.errors import HelpShown
+    from splitbrain.base import output, plugin_files, redaction, registry, shutdown
+    from splitbrain.base.errors import HelpShown
 
     debug = "--debug" in arguments
     arguments = [argument for argument in arguments if argument != "--debug"]
@@ -130,7 +130,7 @@ def module_of(command: str) -> str:
 
 def _split_off_plugins(arguments: list[str]) -> tuple[list[str], list[str]]:
     """Return the arguments without `--plugin FILE`, which every command takes, and those files."""
-    from splitbrain.harness.base.errors import UsageError
+    from splitbrain.base.errors import UsageError
 
     others = []
     files = []
@@ -150,8 +150,8 @@ def _split_off_plugins(arguments: list[str]) -> tuple[list[str], list[str]]:
 
 def _report_error(error: BaseException, *, debug: bool) -> int:
     """Print an error that ended a command, as one sentence or with its traceback. Return the exit code."""
-    from splitbrain.harness.base import output, shutdown, system_files
-    from splitbrain.harness.base.errors import SplitbrainError, UsageError
+    from splitbrain.base import output, shutdown, system_files
+    from splitbrain.base.errors import SplitbrainError, UsageError
 
     if debug:
         import traceback
@@ -188,8 +188,8 @@ def _format_usage() -> str:
 
 def _prepare_process(arguments: list[str]) -> None:
     """Set up streams and signals. Errors must be caught: an uncaught one exits with 1, which means a violation."""
-    from splitbrain.harness.base import output, shutdown
-    from splitbrain.harness.randomness import set_order
+    from splitbrain.base import output, shutdown
+    from splitbrain.randomness import set_order
 
     output.open_missing_streams()
     set_order.unblock_interrupts()
@@ -206,7 +206,7 @@ def _prepare_process(arguments: list[str]) -> None:
 
 
 def _dispatch(arguments: list[str]) -> int:
-    from splitbrain.harness.base.errors import UsageError
+    from splitbrain.base.errors import UsageError
 
     if not arguments or arguments[0] in HELP:
         sys.stdout.write(_format_usage())
@@ -236,7 +236,7 @@ def _describe_unknown(word: str) -> str:
     """Say that a word is no command, and which command was probably meant."""
     from difflib import get_close_matches
 
-    from splitbrain.harness.base import registry
+    from splitbrain.base import registry
 
     unknown = f"Unknown command {word!r}."
     if word.partition("@")[0] in registry.names("systems") or word.endswith((".py", ".toml")):
@@ -248,7 +248,7 @@ def _describe_unknown(word: str) -> str:
 
 
 def _print_error(sentence: str) -> None:
-    from splitbrain.harness.base import output, redaction
+    from splitbrain.base import output, redaction
 
     line = output.escape_line(redaction.redact(sentence))
     if not line.startswith("splitbrain "):  # a parser's error already begins with its command

@@ -9,10 +9,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from splitbrain.base import system_files
+from splitbrain.base.errors import BudgetError, HistoryError
+from splitbrain.base.output import escape_line
 from splitbrain.harness.archive.store import open_run
-from splitbrain.harness.base import system_files
-from splitbrain.harness.base.errors import BudgetError, HistoryError
-from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.campaigns.options import parse_executor
 from splitbrain.harness.cli import convert
 from splitbrain.harness.cli.check_result import (
@@ -23,21 +23,21 @@ from splitbrain.harness.cli.check_result import (
     without_history,
 )
 from splitbrain.harness.cli.result_output import print_result
-from splitbrain.harness.history.reader import follow_latest
-from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.options import CheckOptions, parse_session_definition
 from splitbrain.harness.judging.outcome import build_unjudged_result
 from splitbrain.harness.judging.whole_history import judge_file
-from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.publishing.progress import show_progress
-from splitbrain.harness.verdicts.guarantees import is_isolation_level
+from splitbrain.history.reader import follow_latest
+from splitbrain.interfaces import arguments
+from splitbrain.interfaces.arguments import Parser
+from splitbrain.plan.flags import format_flag
+from splitbrain.verdicts.guarantees import is_isolation_level
 
 if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.protocols import Progress
     from splitbrain.harness.judging.by_key import Pool
-    from splitbrain.harness.verdicts.result import Result
+    from splitbrain.interfaces.protocols import Progress
+    from splitbrain.verdicts.result import Result
 
 
 def build_parser() -> Parser:

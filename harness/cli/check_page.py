@@ -6,7 +6,7 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.base.errors import HistoryError, UsageError
+from splitbrain.base.errors import HistoryError, UsageError
 from splitbrain.harness.cli.check_result import CheckResult, with_story
 from splitbrain.harness.cli.fresh_pages import make_directory
 from splitbrain.harness.judging.judge import judge

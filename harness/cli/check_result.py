@@ -6,16 +6,16 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from splitbrain.base.errors import UsageError
 from splitbrain.harness.archive.store import Run, reject_planted_link
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.history import History
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.publishing import stories
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.history import History
+from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Budget
-    from splitbrain.harness.interfaces.protocols import Progress
+    from splitbrain.interfaces.protocols import Progress
     from splitbrain.reports.story import Story
 
 

@@ -10,9 +10,9 @@ import dataclasses
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from splitbrain.base.errors import BudgetError, HistoryError, UsageError
 from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.errors import BudgetError, HistoryError, UsageError
 from splitbrain.harness.cli.check_result import REPORTS_END, CheckResult, with_story, with_story_of_excerpt
 from splitbrain.harness.judging.choosing import apply_process_options, warn_of_idle_pool
 from splitbrain.harness.judging.judge import with_failure
@@ -26,11 +26,11 @@ from splitbrain.harness.judging.whole_history import judge_by_options
 from splitbrain.harness.publishing import keep, records, stories
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import Test, find_system, resolve_stored
-from splitbrain.harness.verdicts.fault_facts import require_facts
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.verdicts.fault_facts import require_facts
+from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.protocols import Progress
+    from splitbrain.interfaces.protocols import Progress
 
 
 def check_run(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:

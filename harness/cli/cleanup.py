@@ -16,11 +16,11 @@ from contextlib import suppress
 from pathlib import Path
 from pkgutil import resolve_name
 
-from splitbrain.harness.base import output
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.interfaces.environment_kind import CleanupRequest, all_environments, find_environment
+from splitbrain.base import output
+from splitbrain.base.errors import UsageError
+from splitbrain.interfaces import arguments
+from splitbrain.interfaces.arguments import Parser
+from splitbrain.interfaces.environment_kind import CleanupRequest, all_environments, find_environment
 
 
 def build_parser() -> Parser:

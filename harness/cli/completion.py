@@ -15,9 +15,9 @@ from typing import Final
 
 import shtab
 
+from splitbrain.base import registry
 from splitbrain.harness import cli
-from splitbrain.harness.base import registry
-from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.interfaces.arguments import Parser
 
 SHELLS: Final = ("bash", "zsh", "fish")
 NAMES: Final = {

@@ -8,14 +8,14 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from splitbrain.base.errors import HistoryError, StoreError, UsageError
 from splitbrain.harness.archive.store import reject_planted_link
-from splitbrain.harness.base.errors import HistoryError, StoreError, UsageError
-from splitbrain.harness.history.fields import Names, parse_names
-from splitbrain.harness.history.reader import find_run_folder, read_history
-from splitbrain.harness.history.writer import write_edn, write_jsonl
+from splitbrain.history.fields import Names, parse_names
+from splitbrain.history.reader import find_run_folder, read_history
+from splitbrain.history.writer import write_edn, write_jsonl
 
 if TYPE_CHECKING:
-    from splitbrain.harness.history import History
+    from splitbrain.history import History
 
 FORMATS: Final = ("jsonl", "edn")
 
@@ -59,8 +59,8 @@ def convert(source: Path, target: Path, names: Sequence[str] = ()) -> int:
 
 def _read(source: Path, names: Names) -> History:
     """Read a history. For a run folder of Jepsen, the test's settings go into the header."""
-    from splitbrain.harness.history.foreign.jepsen_folder import read_folder
     from splitbrain.harness.judging.foreign_runs import apply_folder
+    from splitbrain.history.foreign.jepsen_folder import read_folder
 
     path = find_run_folder(source)
     if path is None:

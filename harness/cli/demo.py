@@ -8,12 +8,12 @@ from collections.abc import Sequence
 from importlib import import_module
 from typing import Final
 
+from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.archive.store import default_store, latest_run, open_run
-from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.cli import run
-from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.verdicts.verdict import EXIT_CODES, Outcome
+from splitbrain.interfaces import arguments
+from splitbrain.interfaces.arguments import Parser
+from splitbrain.verdicts.verdict import EXIT_CODES, Outcome
 
 COMMANDS: Final = {
     "anomalies": "reproduce published anomalies, on Docker",

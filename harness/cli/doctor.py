@@ -6,15 +6,15 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import InfrastructureError, UsageError
+from splitbrain.base import registry
+from splitbrain.base.errors import InfrastructureError, UsageError
 from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
 from splitbrain.harness.environments.doctor import examine
 from splitbrain.harness.environments.ssh.environment import OPTIONS
-from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.interfaces.environment_kind import all_environments, find_environment
-from splitbrain.harness.plan.flags import format_flag
+from splitbrain.interfaces import arguments
+from splitbrain.interfaces.arguments import Parser
+from splitbrain.interfaces.environment_kind import all_environments, find_environment
+from splitbrain.plan.flags import format_flag
 from splitbrain.reports.terminal.doctor import print_details, print_overview
 
 EPILOG: Final = """examples:

@@ -12,15 +12,15 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.base.errors import StoreError, UsageError
+from splitbrain.base.output import warn
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.marks import KNOWN, read_marks
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.archive.triage import triage
-from splitbrain.harness.base.errors import StoreError, UsageError
-from splitbrain.harness.base.output import warn
 from splitbrain.harness.cli.stored_runs import read_hunt
 from splitbrain.harness.publishing import overview, records, stories
-from splitbrain.harness.verdicts.hunt import HuntReport
+from splitbrain.verdicts.hunt import HuntReport
 
 LINKED_RUNS_MAX: Final = 20
 """How many runs of a store get a report. Each takes about a second."""

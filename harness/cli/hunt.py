@@ -10,10 +10,10 @@ from typing import Any, Final, TextIO
 
 import msgspec
 
+from splitbrain.base import shutdown
+from splitbrain.base.errors import SplitbrainError, UsageError
+from splitbrain.base.output import escape_line, warn
 from splitbrain.harness.archive.store import Run, default_store
-from splitbrain.harness.base import shutdown
-from splitbrain.harness.base.errors import SplitbrainError, UsageError
-from splitbrain.harness.base.output import escape_line, warn
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import FinishedRound, Hunt, HuntOptions, write_report
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
@@ -21,15 +21,15 @@ from splitbrain.harness.campaigns.reduction import reduce_finding
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.publishing.progress import StatusLine
 from splitbrain.harness.publishing.records import read_story
 from splitbrain.harness.runs.ignored_options import GivenSettings, describe_overridden
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, select
-from splitbrain.harness.verdicts.verdict import EXIT_CODES, FAILED
+from splitbrain.interfaces import arguments
+from splitbrain.interfaces.arguments import Parser
 from splitbrain.reports.terminal.hunt import format_summary, wrap
 from splitbrain.reports.terminal.report import print_verdict
+from splitbrain.verdicts.verdict import EXIT_CODES, FAILED
 
 SINGLE_KINDS: Final = ("partition", "kill")
 """The default kinds of faults for --single-faults."""

@@ -7,17 +7,17 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.base.output import escape_line
+from splitbrain.base.errors import SplitbrainError
+from splitbrain.base.output import escape_line
 from splitbrain.harness.campaigns.night.known_anomalies import CONTROLS, build_configurations, select_entries
 from splitbrain.harness.campaigns.options import add_campaign_options
 from splitbrain.harness.campaigns.tally import AS_EXPECTED_CODE, FAILED_CODE
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.cli.many_runs import ManyRuns
-from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.resolve import require_available
+from splitbrain.interfaces import arguments
+from splitbrain.interfaces.arguments import Parser
+from splitbrain.plan import Plan
 
 EPILOG: Final = """examples:
   splitbrain demo anomalies --list

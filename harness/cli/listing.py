@@ -8,12 +8,12 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError, UsageError
-from splitbrain.harness.base.output import escape_line
-from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.interfaces.fail_over import find_fail_over
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError, UsageError
+from splitbrain.base.output import escape_line
 from splitbrain.harness.judging import suites
+from splitbrain.interfaces.arguments import Parser
+from splitbrain.interfaces.fail_over import find_fail_over
 
 FACTS: Final = ("role", "checkers", "cost", "source")
 GROUPS: Final = ("systems", "workloads", "faults", "checkers", "models", "environments")

@@ -7,9 +7,9 @@ import sys
 from collections.abc import Sequence
 from typing import Any, Final
 
+from splitbrain.base.output import escape_line
+from splitbrain.base.words import format_count
 from splitbrain.harness.archive.store import Run, default_store
-from splitbrain.harness.base.output import escape_line
-from splitbrain.harness.base.words import format_count
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.night.campaign import ConfigurationRuns, Night, NightCase, NightConfiguration
@@ -24,7 +24,7 @@ from splitbrain.harness.campaigns.tally import (
     CampaignResult,
     pick_most_urgent,
 )
-from splitbrain.harness.interfaces.arguments import print_json
+from splitbrain.interfaces.arguments import print_json
 
 STATES: Final = {
     AS_EXPECTED_CODE: "as expected",

@@ -8,16 +8,16 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.output import escape_line
+from splitbrain.base.errors import UsageError
+from splitbrain.base.output import escape_line
 from splitbrain.harness.campaigns.night.matrix import build_configuration, build_row_plan, list_rows
 from splitbrain.harness.campaigns.options import add_campaign_options
 from splitbrain.harness.cli.many_runs import ManyRuns
-from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.interfaces.environment_kind import all_environments
-from splitbrain.harness.promises.cells import Cell
 from splitbrain.harness.runs.resolve import require_available, resolve, select
+from splitbrain.interfaces import arguments
+from splitbrain.interfaces.arguments import Parser
+from splitbrain.interfaces.environment_kind import all_environments
+from splitbrain.promises.cells import Cell
 
 
 def build_parser() -> Parser:

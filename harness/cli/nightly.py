@@ -9,14 +9,14 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
+from splitbrain.base import clock, system_files
+from splitbrain.base.errors import UsageError
+from splitbrain.base.words import format_count
 from splitbrain.harness.archive.evidence import NightEvidence, find_gaps
 from splitbrain.harness.archive.jobs import read_job
 from splitbrain.harness.archive.marks import KNOWN, find_marks, read_marks
 from splitbrain.harness.archive.record import name_faults
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import clock, system_files
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.words import format_count
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.headroom import JobRange
 from splitbrain.harness.campaigns.hunt.campaign import DEFAULT_LIMIT_S, Hunt
@@ -36,11 +36,11 @@ from splitbrain.harness.campaigns.runner import Campaign, announce, run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.cli.subject import allow_system_file
-from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, resolve, select
+from splitbrain.interfaces.arguments import Parser
+from splitbrain.plan import Plan
+from splitbrain.plan.flags import format_flag
 
 _ONLY_FOR_RUN: Final = ("plan", "twice", "json", "base_image", "runs", "matrix")
 """Arguments of `splitbrain run` that a night cannot honour."""

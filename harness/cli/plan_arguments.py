@@ -13,17 +13,17 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.base import system_files
-from splitbrain.harness.base.errors import PlanError, UsageError
-from splitbrain.harness.base.output import warn
+from splitbrain.base import system_files
+from splitbrain.base.errors import PlanError, UsageError
+from splitbrain.base.output import warn
 from splitbrain.harness.cli import run_options
 from splitbrain.harness.cli.subject import Subject, allow_system_file, find_subject
-from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
-from splitbrain.harness.plan.plan import Fields, is_generated, merge_fields, read_fields
 from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored
 from splitbrain.harness.runs.resolve import Test, resolve, select
+from splitbrain.interfaces import arguments
+from splitbrain.plan import Plan
+from splitbrain.plan.flags import FLAGS, THRESHOLDS
+from splitbrain.plan.plan import Fields, is_generated, merge_fields, read_fields
 
 
 def parse(argv: Sequence[str], base: Fields | None = None) -> tuple[argparse.Namespace, Test]:

@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from splitbrain.base.errors import UsageError
 from splitbrain.harness.archive.store import default_store, open_run, reject_planted_link
-from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli.stored_runs import find_latest, find_run
-from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.shrink.replay import replay
+from splitbrain.interfaces import arguments
+from splitbrain.interfaces.arguments import Parser
 
 
 def build_parser() -> Parser:

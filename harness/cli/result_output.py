@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.interfaces.arguments import print_json
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.interfaces.arguments import print_json
+from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
     from splitbrain.reports.story import Story

@@ -14,21 +14,21 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from splitbrain.base import shutdown
+from splitbrain.base.errors import PlanError, StoreError, UsageError
+from splitbrain.base.system_files import short_name
 from splitbrain.harness.archive.marks import find_marks
 from splitbrain.harness.archive.store import default_store
-from splitbrain.harness.base import shutdown
-from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
-from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.cli import plan_arguments, run_options
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.subject import Subject, find_subject
-from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.finished import RunInterrupted
 from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.promises import find_untested_promises
 from splitbrain.harness.runs.resolve import Test, enter_namespace, require_available, resolve, select
+from splitbrain.interfaces.arguments import Parser
+from splitbrain.plan import Plan
 
 if TYPE_CHECKING:
     from splitbrain.harness.publishing.keep import KeptRun

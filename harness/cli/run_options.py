@@ -10,23 +10,23 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from splitbrain.harness.base import registry, system_files
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base import registry, system_files
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.campaigns.options import add_campaign_options
 from splitbrain.harness.faults import targets
 from splitbrain.harness.faults.shapes import SHAPES
-from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.interfaces.fail_over import find_fail_over
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.interfaces.upgrades import UPGRADE_TO
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.flags import THRESHOLDS, format_flag
 from splitbrain.harness.products.client_programs import CHECK_CLIENT, CLIENT
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.runs.default_faults import names_faults
 from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import Selection, find_environments_with
+from splitbrain.interfaces import arguments
+from splitbrain.interfaces.arguments import Parser
+from splitbrain.interfaces.fail_over import find_fail_over
+from splitbrain.interfaces.protocols import Option
+from splitbrain.interfaces.upgrades import UPGRADE_TO
+from splitbrain.plan import Plan
+from splitbrain.plan.flags import THRESHOLDS, format_flag
 
 if TYPE_CHECKING:
     from splitbrain.harness.archive.pruning import Retention

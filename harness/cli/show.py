@@ -10,25 +10,25 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from splitbrain.base import system_files
+from splitbrain.base.errors import UsageError
 from splitbrain.harness.archive.store import Run, default_store, find_runs, latest_run, open_run
-from splitbrain.harness.base import system_files
-from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli import fresh_pages
 from splitbrain.harness.cli.check_result import CheckResult
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.runs.index import write_index
 from splitbrain.harness.cli.runs.listing import print_runs
 from splitbrain.harness.cli.stored_runs import find_latest, find_run, read_hunt
-from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.publishing import keep, overview, stories
+from splitbrain.interfaces import arguments
+from splitbrain.interfaces.arguments import Parser
 
 if TYPE_CHECKING:
-    from splitbrain.harness.verdicts.hunt import HuntReport
-    from splitbrain.harness.verdicts.result import Result
     from splitbrain.reports.story import Story
     from splitbrain.reports.viewer.app import Viewer
     from splitbrain.reports.viewer.loaded import LoadedRun
+    from splitbrain.verdicts.hunt import HuntReport
+    from splitbrain.verdicts.result import Result
 
 FORMATS: Final = ("terminal", "details", "markdown", "junit", "json", "files")
 DESCRIPTION: Final = """Show a stored run. In a terminal, this opens a viewer with the story, the

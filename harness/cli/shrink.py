@@ -10,9 +10,9 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.base.errors import UsageError
 from splitbrain.harness.archive import trust
 from splitbrain.harness.archive.store import Run, default_store, open_run
-from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.campaigns.reduction import (
     REAL_LIMIT_S,
     SIMULATED_LIMIT_S,
@@ -23,15 +23,15 @@ from splitbrain.harness.campaigns.reduction import (
 from splitbrain.harness.cli.plan_arguments import warn_of_ignored
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.stored_runs import find_latest, find_run
-from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.plan.plan import Fields, is_generated, merge_fields, read_fields
 from splitbrain.harness.products.choices import COMMANDS, with_commands
 from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.harness.shrink.shrinker import ShrinkResult
+from splitbrain.interfaces import arguments
+from splitbrain.interfaces.arguments import Parser
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.protocols import Option
+from splitbrain.plan.plan import Fields, is_generated, merge_fields, read_fields
 
 STORY_LINES_MAX: Final = 60
 

@@ -7,9 +7,9 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.base.errors import UsageError
 from splitbrain.harness.archive.store import Run, find_runs, latest_run
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.verdicts.hunt import HuntReport
+from splitbrain.verdicts.hunt import HuntReport
 
 REPORT: Final = "hunt.json"
 

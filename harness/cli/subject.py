@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, NoReturn
 
-from splitbrain.harness.base import registry, system_files
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.interfaces.own_build import make_absolute
+from splitbrain.base import registry, system_files
+from splitbrain.base.errors import UsageError
+from splitbrain.interfaces.own_build import make_absolute
 
 NICKNAMES: Final = {"k8s": "kubernetes", "mongo": "mongodb", "pg": "postgres", "zk": "zookeeper"}
 SWITCHES: Final = frozenset(

@@ -3,7 +3,7 @@
 Classes and functions are named by strings, so that listing the environments imports neither Docker's SDK nor paramiko.
 """
 
-from splitbrain.harness.interfaces.environment_kind import EnvironmentKind
+from splitbrain.interfaces.environment_kind import EnvironmentKind
 
 simulated = EnvironmentKind(
     "The real server code in one process, on simulated network, disks and clocks, decided by the seed.",

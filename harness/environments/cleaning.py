@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from splitbrain.harness.base import ledger
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.base import ledger
+from splitbrain.base.errors import UsageError
 from splitbrain.harness.environments.docker.leftovers import remove_leftovers
 from splitbrain.harness.environments.ssh.environment import build_ssh_settings, list_machines
 from splitbrain.harness.environments.ssh.fleet import clean_machines
-from splitbrain.harness.interfaces.environment_kind import CleanupRequest
+from splitbrain.interfaces.environment_kind import CleanupRequest
 
 
 def clean_local(request: CleanupRequest) -> Iterable[str]:

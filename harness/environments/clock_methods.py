@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from splitbrain.harness.interfaces.conditions import CLOCK_FAULTS
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.conditions import CLOCK_FAULTS
+from splitbrain.interfaces.protocols import Option
+from splitbrain.interfaces.system import System
 
 CLOCK_METHOD: Final = Option(
     name="clock_method",

@@ -28,7 +28,7 @@ def validate_path(path: str) -> str:
 
 
 class RealDisk:
-    """Implements `harness.interfaces.protocols.Disk`."""
+    """Implements `splitbrain.interfaces.protocols.Disk`."""
 
     def __init__(self, root: Path) -> None:
         self._root = root

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 
 import msgspec
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.engine import connect, find_machine
 from splitbrain.harness.environments.docker.environment import DockerEnvironment, try_connection
 from splitbrain.harness.environments.docker.images import MADE_BASE, is_present, list_base_candidates
@@ -31,8 +31,8 @@ from splitbrain.harness.environments.simulation.environment import SimEnvironmen
 from splitbrain.harness.environments.ssh.environment import SshEnvironment, build_ssh_settings, list_machines
 from splitbrain.harness.environments.ssh.inspection import inspect_machines
 from splitbrain.harness.faults.catalogue import find_lacking_kinds, general_faults
-from splitbrain.harness.interfaces.environment_kind import Environment, all_environments, find_environment
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Tunable
+from splitbrain.interfaces.environment_kind import Environment, all_environments, find_environment
+from splitbrain.interfaces.protocols import CRASH_POINTS, Tunable
 
 if TYPE_CHECKING:
     from docker import DockerClient

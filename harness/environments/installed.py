@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 
 from splitbrain.harness.environments.server import ServerCommand
 from splitbrain.harness.environments.supervised import SupervisedNode
-from splitbrain.harness.interfaces.product_protocol import Start
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.product_protocol import Start
+from splitbrain.interfaces.system import System
 
 
 def expand_search_path(system: System) -> list[str]:

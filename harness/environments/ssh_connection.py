@@ -40,8 +40,8 @@ import paramiko
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from splitbrain.harness.base.clock import monotonic_ns, sleep_s
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError
+from splitbrain.base.clock import monotonic_ns, sleep_s
+from splitbrain.base.errors import InfrastructureError, RemoteError
 
 BACKOFF_S: Final = (0.0, 0.02, 0.05, 0.1, 0.2, 0.4, 0.8, 1.6)
 """Pauses before each attempt to connect."""

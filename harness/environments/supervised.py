@@ -21,15 +21,15 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import Any, Final, Generic, Literal, Self, TypeVar
 
-from splitbrain.harness.base.blocking_calls import call
-from splitbrain.harness.base.clock import wall_ns
-from splitbrain.harness.base.errors import InfrastructureError, SetupError
-from splitbrain.harness.base.passwords import make_password
-from splitbrain.harness.history.exit_reasons import find_exit_reason
-from splitbrain.harness.history.servers import CRASHED, Overrun, ServerExit, describe_program, quote_log
-from splitbrain.harness.interfaces.product_protocol import Members, Start, is_listening
-from splitbrain.harness.interfaces.protocols import Cluster, Net, ProcessState
-from splitbrain.harness.interfaces.system import System
+from splitbrain.base.blocking_calls import call
+from splitbrain.base.clock import wall_ns
+from splitbrain.base.errors import InfrastructureError, SetupError
+from splitbrain.base.passwords import make_password
+from splitbrain.history.exit_reasons import find_exit_reason
+from splitbrain.history.servers import CRASHED, Overrun, ServerExit, describe_program, quote_log
+from splitbrain.interfaces.product_protocol import Members, Start, is_listening
+from splitbrain.interfaces.protocols import Cluster, Net, ProcessState
+from splitbrain.interfaces.system import System
 
 Action = Literal["kill", "stop", "pause", "resume"]
 Files = Mapping[str, str | bytes | Path]
@@ -467,7 +467,7 @@ class SupervisedNode(ABC):
         )
 
     async def _note_exit_in_log(self, program: SupervisedProgram, program_exit: ProgramExit) -> None:
-        """The checker of logs reads this line (`checkers/health/log_pattern.py`)."""
+        """The checker of logs reads this line (`harness/health/log_pattern.py`)."""
         await self._write_to_log(program.name, f"splitbrain: {program.title} exited with code {program_exit.code}")
 
     def _is_declared_normal(self, program_exit: ProgramExit) -> bool:
@@ -568,7 +568,7 @@ async def _wait_until_started(starting: Mapping[SupervisedNode, asyncio.Task[Non
 
 
 class NodeProcesses:
-    """Implements `Processes`, `StopsProcesses` and `RunsPrograms` of `harness.interfaces.protocols`.
+    """Implements `Processes`, `StopsProcesses` and `RunsPrograms` of `splitbrain.interfaces.protocols`.
 
     Args:
         nodes: By name.

@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import cache
 from typing import Final
 
-from splitbrain.harness.base import commands
-from splitbrain.harness.plan.script import FileOperation, Trigger
+from splitbrain.base import commands
+from splitbrain.plan.script import FileOperation, Trigger
 
 AskTracer = Callable[[str, str, bytes], Awaitable[str]]
 """Runs a verb of `file_calls.py` on a node: (node, verb, input) → output."""
@@ -18,7 +18,7 @@ WATCH_S: Final = 0.03
 
 
 class TracedFiles:
-    """Implements `Files` of `harness.interfaces.protocols`."""
+    """Implements `Files` of `splitbrain.interfaces.protocols`."""
 
     def __init__(self, ask: AskTracer) -> None:
         self._ask = ask

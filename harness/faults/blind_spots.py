@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from splitbrain.harness.interfaces.environment_kind import Environment, environment_traits
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, POWER_OFF, Tunable
-from splitbrain.harness.verdicts.fault_facts import find_facts
+from splitbrain.interfaces.environment_kind import Environment, environment_traits
+from splitbrain.interfaces.protocols import CRASH_POINTS, POWER_OFF, Tunable
+from splitbrain.verdicts.fault_facts import find_facts
 
 BUGS: Final = {
     "net": "Bugs that need a partition, such as two leaders,",

@@ -13,16 +13,16 @@ from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, Final
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError, PluginImportError, suggest_name
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError, PluginImportError, suggest_name
 from splitbrain.harness.faults.fault import INTERFACES, FaultKind
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import validate
-from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, ChangesMembers, Tunable
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.verdicts.fault_facts import FaultFacts
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.protocols import CRASH_POINTS, ChangesMembers, Tunable
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.verdicts.fault_facts import FaultFacts
 
 NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 

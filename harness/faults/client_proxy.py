@@ -22,9 +22,9 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import Any, Final, Literal, Protocol
 
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.interfaces.product_protocol import CONNECT_S, LOOPBACK, Members, Node, is_listening
-from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.interfaces.product_protocol import CONNECT_S, LOOPBACK, Members, Node, is_listening
+from splitbrain.interfaces.protocols import Cluster
 
 Direction = Literal["request", "answer"]
 MESSAGE_BYTES_MAX: Final = 256 * 1024

@@ -16,8 +16,8 @@ from typing import Final
 from splitbrain.harness.faults.client_proxy import ClientProxy, Connection, Direction
 from splitbrain.harness.faults.fault import Evidence, Fault, FaultContext, FaultKind, Nodes, NotNow, draw_log_uniform
 from splitbrain.harness.faults.targets import ClusterView, resolve
-from splitbrain.harness.interfaces.protocols import CLIENTS
-from splitbrain.harness.verdicts.fault_facts import Verbs
+from splitbrain.interfaces.protocols import CLIENTS
+from splitbrain.verdicts.fault_facts import Verbs
 
 SHARES: Final = (0.1, 0.4)
 """The range of the share of messages that a fault hits."""

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import (
     Evidence,
     FaultContext,
@@ -26,8 +26,8 @@ from splitbrain.harness.faults.fault import (
     on_each_node,
     repeat_until_lifted,
 )
-from splitbrain.harness.interfaces.protocols import Clocks, DriftsClocks
-from splitbrain.harness.verdicts.fault_facts import HAS_THE_RIGHT_TIME, Verbs
+from splitbrain.interfaces.protocols import Clocks, DriftsClocks
+from splitbrain.verdicts.fault_facts import HAS_THE_RIGHT_TIME, Verbs
 
 MILLISECOND_NS: Final = 1_000_000
 JUMP_MS: Final = (20, 5_000)

@@ -19,15 +19,15 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Final, Literal
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.fault import on_each_node
 from splitbrain.harness.faults.phases import NodePhases
 from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
-from splitbrain.harness.history.functions import may_write
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.interfaces.protocols import Cluster, Files, ObservesNodes
-from splitbrain.harness.plan.script import (
+from splitbrain.history.functions import may_write
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.interfaces.protocols import Cluster, Files, ObservesNodes
+from splitbrain.plan.script import (
     FILE_CALLS,
     SERVING,
     FileOperation,

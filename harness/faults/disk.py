@@ -15,7 +15,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import (
     Evidence,
     FaultContext,
@@ -26,9 +26,9 @@ from splitbrain.harness.faults.fault import (
     draw_log_uniform,
     on_each_node,
 )
-from splitbrain.harness.interfaces.protocols import TRACER, BreaksDisks, Disks, FindsUsedFiles, Processes
-from splitbrain.harness.randomness.streams import Streams
-from splitbrain.harness.verdicts.fault_facts import STARTS_AGAIN, Damage, Verbs
+from splitbrain.interfaces.protocols import TRACER, BreaksDisks, Disks, FindsUsedFiles, Processes
+from splitbrain.randomness.streams import Streams
+from splitbrain.verdicts.fault_facts import STARTS_AGAIN, Damage, Verbs
 
 DAMAGES: Final = {"truncate": 4096, "bitflip": 8}
 """The ways to damage a file, each with the largest number of bytes that it affects."""

@@ -21,10 +21,10 @@ import asyncio
 from collections.abc import Mapping, Sequence, Set
 from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import on_each_node
-from splitbrain.harness.history.faults import ONLY_BYSTANDERS
-from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.history.faults import ONLY_BYSTANDERS
+from splitbrain.interfaces.protocols import Cluster
 
 GRACE_S: Final = 1.0
 

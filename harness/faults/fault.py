@@ -24,13 +24,13 @@ from typing import Any, Final, Protocol, TypeVar, runtime_checkable
 
 import msgspec
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.targets import ClusterView, resolve
-from splitbrain.harness.interfaces.protocols import POWER_OFF, Cluster, RunsPrograms
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault
-from splitbrain.harness.randomness.streams import Random
-from splitbrain.harness.verdicts.fault_facts import Damage, Effect, Family, FaultFacts, Verbs
+from splitbrain.interfaces.protocols import POWER_OFF, Cluster, RunsPrograms
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault
+from splitbrain.randomness.streams import Random
+from splitbrain.verdicts.fault_facts import Damage, Effect, Family, FaultFacts, Verbs
 
 Answer = TypeVar("Answer")
 Interface = TypeVar("Interface")

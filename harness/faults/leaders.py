@@ -30,14 +30,14 @@ from dataclasses import replace
 from statistics import fmean
 from typing import Any, Final
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.shards import Shards
-from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.history.functions import may_write
-from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op, encode_canonical
-from splitbrain.harness.history.profile import INFERRED
-from splitbrain.harness.interfaces.protocols import Cluster, Cut, ObservesNodes, ReadsFilters, Traffic
-from splitbrain.harness.verdicts.fault_facts import find_facts
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.history.functions import may_write
+from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op, encode_canonical
+from splitbrain.history.profile import INFERRED
+from splitbrain.interfaces.protocols import Cluster, Cut, ObservesNodes, ReadsFilters, Traffic
+from splitbrain.verdicts.fault_facts import find_facts
 
 FindClusterStatus = Callable[[], Awaitable[ClusterStatus]]
 """Asks the cluster which node leads, and what the cluster is doing."""

@@ -17,8 +17,8 @@ from typing import Final, Protocol, runtime_checkable
 from msgspec.structs import asdict
 
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, draw_log_uniform
-from splitbrain.harness.interfaces.protocols import ClogsLinks, Cut, LinkShape, Net, ShapesLinks
-from splitbrain.harness.verdicts.fault_facts import Verbs
+from splitbrain.interfaces.protocols import ClogsLinks, Cut, LinkShape, Net, ShapesLinks
+from splitbrain.verdicts.fault_facts import Verbs
 
 RoundTrips = Sequence[float | None]
 """Milliseconds; None for a probe that never came back."""

@@ -15,8 +15,8 @@ from splitbrain.harness.faults.fault import (
     draw_log_uniform,
     on_each_node,
 )
-from splitbrain.harness.interfaces.protocols import FreezesMachines, LimitsProcesses
-from splitbrain.harness.verdicts.fault_facts import RESUMES, Verbs
+from splitbrain.interfaces.protocols import FreezesMachines, LimitsProcesses
+from splitbrain.verdicts.fault_facts import RESUMES, Verbs
 
 CPU_SHARES: Final = (0.02, 0.3)
 """Range of the CPU limit, as a fraction of one core. Drawn log-uniformly."""

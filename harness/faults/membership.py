@@ -8,10 +8,10 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base import registry
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
-from splitbrain.harness.interfaces.protocols import ChangesMembers, Cluster
+from splitbrain.interfaces.protocols import ChangesMembers, Cluster
 
 WAIT_S: Final = 10.0
 POLL_S: Final = 0.2

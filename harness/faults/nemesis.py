@@ -15,7 +15,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.base.errors import InfrastructureError, UndoError
+from splitbrain.base.errors import InfrastructureError, UndoError
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.encounters import Encounters, build_encounters, with_evidence
 from splitbrain.harness.faults.fault import FaultContext, FaultKind
@@ -24,14 +24,14 @@ from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.faults.phases import NodePhases
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.targets import NO_ROLES, VOTER, ClusterView, needs_leader, resolve_cuts
-from splitbrain.harness.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, ClusterStatus, Shard
-from splitbrain.harness.history.faults import NOTHING_TO_LIFT
-from splitbrain.harness.history.holders import LOCK_HOLDER
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.interfaces.protocols import Cluster, RunsPrograms, TearsWrites
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import THERE, PlannedFault, split_target
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, ClusterStatus, Shard
+from splitbrain.history.faults import NOTHING_TO_LIFT
+from splitbrain.history.holders import LOCK_HOLDER
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.interfaces.protocols import Cluster, RunsPrograms, TearsWrites
+from splitbrain.plan import Plan
+from splitbrain.plan.script import THERE, PlannedFault, split_target
+from splitbrain.randomness.streams import Streams
 
 FindLockHolder = Callable[[], str | None]
 """Returns the node that serves the client that holds a lock."""

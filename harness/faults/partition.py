@@ -16,12 +16,12 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_lifted
 from splitbrain.harness.faults.shapes import Shape, draw_shape, shape_from_cuts
 from splitbrain.harness.faults.targets import ClusterView, resolve_cuts
-from splitbrain.harness.interfaces.protocols import Cut, CutsPorts, Net, ReadsFilters
-from splitbrain.harness.verdicts.fault_facts import Verbs
+from splitbrain.interfaces.protocols import Cut, CutsPorts, Net, ReadsFilters
+from splitbrain.verdicts.fault_facts import Verbs
 
 HEAL_RETRIES: Final = 5
 """How often to probe a link again that stays silent after healing."""

@@ -21,9 +21,9 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from splitbrain.harness.faults.fault import Evidence, Nodes, on_each_node
-from splitbrain.harness.history.faults import CUT_SHORT
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.plan.script import CATCH_UP, SERVING, START, PlannedFault
+from splitbrain.history.faults import CUT_SHORT
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.plan.script import CATCH_UP, SERVING, START, PlannedFault
 
 RETURN_S: Final = 4.0
 """How long a node counts as starting, catching up or joining, at most."""

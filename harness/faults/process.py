@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.disk import UNUSED, is_unused
 from splitbrain.harness.faults.fault import (
     Evidence,
@@ -22,8 +22,8 @@ from splitbrain.harness.faults.fault import (
     on_each_node,
     repeat_until_lifted,
 )
-from splitbrain.harness.history.faults import FILE_DAMAGE
-from splitbrain.harness.interfaces.protocols import (
+from splitbrain.history.faults import FILE_DAMAGE
+from splitbrain.interfaces.protocols import (
     Disks,
     PowerLoss,
     Processes,
@@ -31,7 +31,7 @@ from splitbrain.harness.interfaces.protocols import (
     StopsProcesses,
     TearsWrites,
 )
-from splitbrain.harness.verdicts.fault_facts import STARTS_AGAIN, Verbs
+from splitbrain.verdicts.fault_facts import STARTS_AGAIN, Verbs
 
 UPTIME_S: Final = (0.2, 1.5)
 """Range of the time between two restarts of a crash loop or a rolling restart."""

@@ -10,8 +10,8 @@ import logging
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.base.ledger import MANUAL, Change, LedgerEntry
+from splitbrain.base.errors import InfrastructureError
+from splitbrain.base.ledger import MANUAL, Change, LedgerEntry
 from splitbrain.harness.faults.fault import (
     ChecksNodes,
     ChoosesTargets,
@@ -24,8 +24,8 @@ from splitbrain.harness.faults.fault import (
 )
 from splitbrain.harness.faults.phases import JOIN, NodePhases
 from splitbrain.harness.faults.targets import ClusterView
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan.script import CATCH_UP, START
+from splitbrain.history.op import Op
+from splitbrain.plan.script import CATCH_UP, START
 
 
 class FaultRunner:

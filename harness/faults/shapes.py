@@ -1,6 +1,6 @@
 """Partition shapes: which one-way links to cut, and how to describe the result.
 
->>> from splitbrain.harness.randomness.streams import Streams
+>>> from splitbrain.randomness.streams import Streams
 >>> shape = draw_shape("isolate", ("n1", "n2", "n3"), ("n1",), Streams(0).stream("faults"))
 >>> shape.detail, sorted(shape.cuts)[:2]
 ('n1 | n2 n3', [('n1', 'n2'), ('n1', 'n3')])
@@ -13,8 +13,8 @@ from dataclasses import dataclass, replace
 from itertools import combinations, product
 from typing import Final
 
-from splitbrain.harness.interfaces.protocols import Cut
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.interfaces.protocols import Cut
+from splitbrain.randomness.streams import Random
 
 SHAPES: Final = (
     "auto",

@@ -2,7 +2,7 @@
 
 A target may end in the name of a program, as "leader:sentinel" does. The fault then hits only that program.
 
->>> from splitbrain.harness.randomness.streams import Streams
+>>> from splitbrain.randomness.streams import Streams
 >>> resolve("n2,n1", ("n1", "n2", "n3"), None, Streams(0).stream("faults"))
 ('n1', 'n2')
 """
@@ -18,13 +18,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.base.errors import PlanError, suggest_name
-from splitbrain.harness.history.circumstances import LEASE_HOLDER, OLD_LEADER
-from splitbrain.harness.history.holders import LOCK_HOLDER
-from splitbrain.harness.interfaces.protocols import Cut
-from splitbrain.harness.plan.plan import Plan
-from splitbrain.harness.plan.script import THERE, PlannedFault, split_target
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.base.errors import PlanError, suggest_name
+from splitbrain.history.circumstances import LEASE_HOLDER, OLD_LEADER
+from splitbrain.history.holders import LOCK_HOLDER
+from splitbrain.interfaces.protocols import Cut
+from splitbrain.plan.plan import Plan
+from splitbrain.plan.script import THERE, PlannedFault, split_target
+from splitbrain.randomness.streams import Random
 
 
 @dataclass(frozen=True)
@@ -212,7 +212,7 @@ def resolve(
     - "follower-2": the second follower. It needs a leader.
     - "voter": the first follower that no other fault has hit.
     - "old-leader": the previous leader that the nemesis saw.
-    - "lock-holder": the node that serves the client with the lock (`harness.history.holders`).
+    - "lock-holder": the node that serves the client with the lock (`splitbrain.history.holders`).
     - "lease-holder": the second leader of a system that has one (`System.has_lease`).
 
     Args:

@@ -24,19 +24,19 @@ from typing import Any, ClassVar, Final, NamedTuple, Protocol, TypeVar, runtime_
 
 import msgspec
 
+from splitbrain.base.deadline import TimeIsUp, checkpoint
 from splitbrain.checkers.core.compose import check_here, ends_by_itself
 from splitbrain.checkers.core.examples import group_by_name, list_unlisted, with_anomalies
 from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.separate_process import ProcessError, call_isolated
 from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_unknown_verdict, with_facts
 from splitbrain.checkers.core.wording import format_key
-from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.fault_effects import assess_faults
-from splitbrain.harness.history.faults import FaultWindow
-from splitbrain.harness.history.parts import Part, Parts
 from splitbrain.harness.judging.verifying import verify_verdicts
-from splitbrain.harness.verdicts.verdict import (
+from splitbrain.history import Header, History
+from splitbrain.history.fault_effects import assess_faults
+from splitbrain.history.faults import FaultWindow
+from splitbrain.history.parts import Part, Parts
+from splitbrain.verdicts.verdict import (
     CHECKER_FAILURES,
     UNDECIDED_KEYS_MAX,
     Anomaly,

@@ -8,19 +8,19 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Sequence
 
+from splitbrain.base.errors import UsageError
+from splitbrain.base.output import warn
 from splitbrain.checkers import models
 from splitbrain.checkers.core.compose import ends_by_itself
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.untimed import adapt_to_event_order
 from splitbrain.checkers.models import is_model
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.output import warn
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.infer_model import guess_model
-from splitbrain.harness.history.validate import MODELS
 from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.models import refuse_ignored_options, warn_of_ignored_options
 from splitbrain.harness.judging.options import CheckOptions, parse_session_definition
+from splitbrain.history import Header, History
+from splitbrain.history.infer_model import guess_model
+from splitbrain.history.validate import MODELS
 
 
 def choose_checkers(history: History, options: CheckOptions) -> list[Checker]:

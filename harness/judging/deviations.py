@@ -25,16 +25,16 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
+from splitbrain.base.errors import PlanError
 from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.core.protocol import Budget, Checker
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.history import History
-from splitbrain.harness.history.functions import is_read_only
-from splitbrain.harness.history.op import Op, Version, encode_canonical
-from splitbrain.harness.history.operations import NEVER, OK, Interner
 from splitbrain.harness.judging import suites
-from splitbrain.harness.verdicts.deviation import Deviation
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import History
+from splitbrain.history.functions import is_read_only
+from splitbrain.history.op import Op, Version, encode_canonical
+from splitbrain.history.operations import NEVER, OK, Interner
+from splitbrain.verdicts.deviation import Deviation
+from splitbrain.verdicts.verdict import Verdict
 
 OPERATIONS_MAX: Final = 20_000
 TRIAL_S: Final = 1.0

@@ -9,28 +9,28 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.checkers.core.symptoms import with_symptoms
-from splitbrain.checkers.health.missing_data import LOST_DATA
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.history import History
+from splitbrain.harness.health.missing_data import LOST_DATA
 from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.harness.judging.suites import create_checkers
 from splitbrain.harness.judging.voided import find_end, set_aside_voided
 from splitbrain.harness.judging.without_reads import CONFLICTING_UPDATES, find_hidden_violations
-from splitbrain.harness.promises.explain import RunPromises
-from splitbrain.harness.verdicts.anomalies import (
+from splitbrain.history import History
+from splitbrain.promises.explain import RunPromises
+from splitbrain.verdicts.anomalies import (
     count_findings,
     count_symptoms,
     list_anomalies,
     list_symptoms,
     rank_by_promise,
 )
-from splitbrain.harness.verdicts.guarantees import TRANSACTIONS
-from splitbrain.harness.verdicts.result import Finding, Result
-from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict, answers_by_guarantee
+from splitbrain.verdicts.guarantees import TRANSACTIONS
+from splitbrain.verdicts.result import Finding, Result
+from splitbrain.verdicts.verdict import AnomalyKind, Verdict, answers_by_guarantee
 
 SYMPTOMS_S: Final = 10.0
 """The time for finding the symptoms of a result that was stored without them."""

@@ -13,16 +13,16 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.output import escape_line
-from splitbrain.harness.history import History
-from splitbrain.harness.history.foreign.initial_value import list_first_values
-from splitbrain.harness.history.foreign.jepsen_folder import LOG, RESULTS, Folder, read_folder
-from splitbrain.harness.history.op import encode_canonical
-from splitbrain.harness.history.reader import find_run_folder
-from splitbrain.harness.history.validate import quote_value
+from splitbrain.base.errors import UsageError
+from splitbrain.base.output import escape_line
 from splitbrain.harness.judging.suites import is_transactional
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.history import History
+from splitbrain.history.foreign.initial_value import list_first_values
+from splitbrain.history.foreign.jepsen_folder import LOG, RESULTS, Folder, read_folder
+from splitbrain.history.op import encode_canonical
+from splitbrain.history.reader import find_run_folder
+from splitbrain.history.validate import quote_value
+from splitbrain.verdicts.result import Result
 
 _OUR_OUTCOMES = {"valid": "valid", "invalid": "violation"}
 """Our word for each verdict of a folder."""

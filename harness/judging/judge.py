@@ -11,26 +11,26 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from splitbrain.base.output import escape_unencodable
 from splitbrain.checkers.core.compose import check_all
 from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.checkers.core.symptoms import with_symptoms
 from splitbrain.checkers.core.unknown_writes import drop_explained_anomalies
-from splitbrain.checkers.health.availability import Availability
-from splitbrain.checkers.health.coverage import Coverage, find_commonest
-from splitbrain.checkers.health.evidence import RecordedRun, weigh_claims
-from splitbrain.checkers.health.exits import check_servers
-from splitbrain.checkers.health.missing_data import check_data_exists
-from splitbrain.checkers.health.replicas import check_replicas, reconsider_lag, reconsider_losses
-from splitbrain.checkers.health.statistics import Statistics
-from splitbrain.harness.base.output import escape_unencodable
-from splitbrain.harness.history import History
-from splitbrain.harness.history.fault_effects import assess_faults
+from splitbrain.harness.health.availability import Availability
+from splitbrain.harness.health.coverage import Coverage, find_commonest
+from splitbrain.harness.health.evidence import RecordedRun, weigh_claims
+from splitbrain.harness.health.exits import check_servers
+from splitbrain.harness.health.missing_data import check_data_exists
+from splitbrain.harness.health.replicas import check_replicas, reconsider_lag, reconsider_losses
+from splitbrain.harness.health.statistics import Statistics
 from splitbrain.harness.judging import outcome
 from splitbrain.harness.judging.findings import with_findings, with_run_findings
 from splitbrain.harness.judging.verifying import verify_certificates
-from splitbrain.harness.plan import Thresholds
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import History
+from splitbrain.history.fault_effects import assess_faults
+from splitbrain.plan import Thresholds
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.verdict import Verdict
 
 if TYPE_CHECKING:
     from splitbrain.harness.judging.run_facts import Failure, RunFacts

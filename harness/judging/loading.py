@@ -6,19 +6,19 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, ParamSpec, TypeVar
 
+from splitbrain.base.deadline import TimeIsUp, deadline_after
+from splitbrain.base.errors import BudgetError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.models import is_model
-from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
-from splitbrain.harness.base.errors import BudgetError
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.drains import expand_drains
-from splitbrain.harness.history.fields import parse_names
-from splitbrain.harness.history.files import open_history, size_of
-from splitbrain.harness.history.infer_model import DRAIN
-from splitbrain.harness.history.reader import LONG, read_history
 from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.models import with_usual_level_name
 from splitbrain.harness.judging.options import CheckOptions
+from splitbrain.history import Header, History
+from splitbrain.history.drains import expand_drains
+from splitbrain.history.fields import parse_names
+from splitbrain.history.files import open_history, size_of
+from splitbrain.history.infer_model import DRAIN
+from splitbrain.history.reader import LONG, read_history
 
 P = ParamSpec("P")
 T = TypeVar("T")

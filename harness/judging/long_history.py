@@ -20,16 +20,8 @@ import numpy as np
 from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.symptoms import with_symptoms
 from splitbrain.checkers.core.verdict_facts import build_unknown_verdict, with_facts
-from splitbrain.checkers.health.coverage import Activity, count_errors, find_commonest, write_reason
-from splitbrain.checkers.health.statistics import Statistics, sum_up_counts
-from splitbrain.harness.history import History
-from splitbrain.harness.history.blocks import BlockReader, NeedsWholeFileError
-from splitbrain.harness.history.events import EventSubset
-from splitbrain.harness.history.fault_effects import assess_faults
-from splitbrain.harness.history.faults import FaultWindow
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.parts import PART_MEMORY_PER_BYTE, Parts, estimate_mebibytes
-from splitbrain.harness.history.reader import find_history_file, find_run_folder
+from splitbrain.harness.health.coverage import Activity, count_errors, find_commonest, write_reason
+from splitbrain.harness.health.statistics import Statistics, sum_up_counts
 from splitbrain.harness.judging import outcome
 from splitbrain.harness.judging.by_key import (
     ONE_BY_ONE,
@@ -44,8 +36,16 @@ from splitbrain.harness.judging.choosing import choose_unwrapped_checkers
 from splitbrain.harness.judging.findings import with_findings
 from splitbrain.harness.judging.loading import read_within
 from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.verdicts.result import Counts, Result
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import History
+from splitbrain.history.blocks import BlockReader, NeedsWholeFileError
+from splitbrain.history.events import EventSubset
+from splitbrain.history.fault_effects import assess_faults
+from splitbrain.history.faults import FaultWindow
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.parts import PART_MEMORY_PER_BYTE, Parts, estimate_mebibytes
+from splitbrain.history.reader import find_history_file, find_run_folder
+from splitbrain.verdicts.result import Counts, Result
+from splitbrain.verdicts.verdict import Verdict
 
 PART_BYTES: Final = 4 << 20
 """The usual size of a part. Larger ones save no time."""

@@ -6,14 +6,14 @@ import dataclasses
 
 import msgspec
 
+from splitbrain.base.errors import UsageError
+from splitbrain.base.output import warn
 from splitbrain.checkers import models
 from splitbrain.checkers.models import Model
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.output import warn
-from splitbrain.harness.history import History
-from splitbrain.harness.history.validate import find_functions
 from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.verdicts.guarantees import level_of
+from splitbrain.history import History
+from splitbrain.history.validate import find_functions
+from splitbrain.verdicts.guarantees import level_of
 
 
 def refuse_ignored_options(options: CheckOptions, name: str) -> None:

@@ -11,11 +11,11 @@ from collections.abc import Callable
 
 import msgspec
 
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.history import History
-from splitbrain.harness.history.infer_model import guess_model
-from splitbrain.harness.history.validate import ASKS, EventCheck, MalformedError, check_header
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.base.errors import UsageError
+from splitbrain.history import History
+from splitbrain.history.infer_model import guess_model
+from splitbrain.history.validate import ASKS, EventCheck, MalformedError, check_header
+from splitbrain.verdicts.result import Result
 
 Judged = tuple[History, Result]
 

@@ -12,16 +12,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from splitbrain.harness.base.errors import HistoryError, UsageError
-from splitbrain.harness.history.files import measure_size, size_of
-from splitbrain.harness.history.parts import MEMORY_PER_BYTE
-from splitbrain.harness.history.reader import find_history_file
+from splitbrain.base.errors import HistoryError, UsageError
+from splitbrain.history.files import measure_size, size_of
+from splitbrain.history.parts import MEMORY_PER_BYTE
+from splitbrain.history.reader import find_history_file
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Budget
     from splitbrain.checkers.sessions import Definition
-    from splitbrain.harness.interfaces.protocols import Progress
     from splitbrain.harness.judging.by_key import Pool
+    from splitbrain.interfaces.protocols import Progress
 
 
 BUDGET_S: Final = 120.0

@@ -18,23 +18,23 @@ from typing import Any, Final, NamedTuple
 import msgspec
 import numpy as np
 
-from splitbrain.checkers.health.availability import measure_faults
-from splitbrain.checkers.health.coverage import Coverage, write_reason
-from splitbrain.checkers.health.evidence import RecordedRun
-from splitbrain.harness.base.output import escape_unencodable
-from splitbrain.harness.base.system_files import short_name
-from splitbrain.harness.base.words import format_count, join_words
-from splitbrain.harness.history import History
-from splitbrain.harness.history.circumstances import count_hits, list_circumstances
-from splitbrain.harness.history.clock_readings import list_clock_readings
-from splitbrain.harness.history.faults import FaultWindow
-from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED
-from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.verdicts.anomalies import count_anomalies
-from splitbrain.harness.verdicts.fault_facts import name_fault
-from splitbrain.harness.verdicts.result import Claim, Counts, ErrorCount, FaultEvidence, FaultHits, Result
-from splitbrain.harness.verdicts.verdict import MISSED_WRITES, Outcome, Verdict, flatten_verdicts
+from splitbrain.base.output import escape_unencodable
+from splitbrain.base.system_files import short_name
+from splitbrain.base.words import format_count, join_words
+from splitbrain.harness.health.availability import measure_faults
+from splitbrain.harness.health.coverage import Coverage, write_reason
+from splitbrain.harness.health.evidence import RecordedRun
+from splitbrain.history import History
+from splitbrain.history.circumstances import count_hits, list_circumstances
+from splitbrain.history.clock_readings import list_clock_readings
+from splitbrain.history.faults import FaultWindow
+from splitbrain.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED
+from splitbrain.history.operations import FAIL, INFO, OK, Operations
+from splitbrain.plan import Plan
+from splitbrain.verdicts.anomalies import count_anomalies
+from splitbrain.verdicts.fault_facts import name_fault
+from splitbrain.verdicts.result import Claim, Counts, ErrorCount, FaultEvidence, FaultHits, Result
+from splitbrain.verdicts.verdict import MISSED_WRITES, Outcome, Verdict, flatten_verdicts
 
 _EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
 _GUARANTEES_IN_WORDS: Final = {

@@ -6,21 +6,21 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
+from splitbrain.base.errors import UsageError
 from splitbrain.checkers.core.protocol import Checker
-from splitbrain.checkers.health.exits import find_allowed_exits, find_damaged_nodes
-from splitbrain.checkers.health.log_pattern import PATTERN, LogPattern
 from splitbrain.harness.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, Run
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.history import History
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.servers import FILE as SERVERS_FILE
-from splitbrain.harness.history.servers import Servers, excuse_kills, parse_servers
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.promises.explain import RunPromises
-from splitbrain.harness.verdicts.verdict import FAILED, Outcome
+from splitbrain.harness.health.exits import find_allowed_exits, find_damaged_nodes
+from splitbrain.harness.health.log_pattern import PATTERN, LogPattern
+from splitbrain.history import History
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.servers import FILE as SERVERS_FILE
+from splitbrain.history.servers import Servers, excuse_kills, parse_servers
+from splitbrain.plan import Plan
+from splitbrain.promises.explain import RunPromises
+from splitbrain.verdicts.verdict import FAILED, Outcome
 
 if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.system import System
+    from splitbrain.interfaces.system import System
 
 
 class Failure(NamedTuple):

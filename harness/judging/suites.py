@@ -12,16 +12,16 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Final
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError, suggest_name
-from splitbrain.harness.history import Header
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.verdicts.guarantees import LEVELS, is_isolation_level
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError, suggest_name
+from splitbrain.history import Header
+from splitbrain.plan import Plan
+from splitbrain.verdicts.guarantees import LEVELS, is_isolation_level
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
     from splitbrain.checkers.models import Model
-    from splitbrain.harness.promises.table import PromiseTable
+    from splitbrain.promises.table import PromiseTable
 
 _FORMER_CHECKERS: Final = {
     "linearizable-mutex": "linearizability",

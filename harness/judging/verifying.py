@@ -9,9 +9,9 @@ import msgspec
 
 from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
 from splitbrain.checkers.core.recheck import SelfVerifying, can_finish, needs_process, recheck, skip_recheck
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import Verdict, withdraw_answer
+from splitbrain.history import History
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.verdict import Verdict, withdraw_answer
 
 QUICK_S: Final = 1.0
 """Quick verification may take as long as reading and judging did, plus this."""

@@ -15,15 +15,15 @@ from collections.abc import Callable
 import numpy as np
 from msgspec.structs import replace
 
-from splitbrain.checkers.health import exits, replicas
-from splitbrain.checkers.health.log_pattern import DETECTOR_REPORT
-from splitbrain.harness.history import History
-from splitbrain.harness.history.faults import FaultWindow, fault_windows
+from splitbrain.harness.health import exits, replicas
+from splitbrain.harness.health.log_pattern import DETECTOR_REPORT
 from splitbrain.harness.judging.outcome import are_all_allowed
 from splitbrain.harness.judging.run_facts import RunFacts
-from splitbrain.harness.verdicts.anomalies import list_anomalies, list_symptoms, rank_by_promise
-from splitbrain.harness.verdicts.result import Finding, Result
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history import History
+from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.verdicts.anomalies import list_anomalies, list_symptoms, rank_by_promise
+from splitbrain.verdicts.result import Finding, Result
+from splitbrain.verdicts.verdict import Anomaly
 
 
 def set_aside_voided(result: Result, history: History, run: RunFacts) -> Result:

@@ -18,15 +18,15 @@ import msgspec
 
 from splitbrain.checkers.core.equal_times import judge_with_ties
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.history import History
-from splitbrain.harness.history.reader import find_run_folder
 from splitbrain.harness.judging.choosing import choose_checkers
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.loading import load_history, read_within
 from splitbrain.harness.judging.open_model import judge_by_any_model
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.judging.verifying import REFUTED
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.history import History
+from splitbrain.history.reader import find_run_folder
+from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
     from splitbrain.harness.judging.run_facts import RunFacts
@@ -57,8 +57,8 @@ def judge_file(options: CheckOptions, budget: Budget) -> tuple[History, Result]:
 
 def _judge_foreign_folder(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
     """Judge the run folder of another tool by what its test asked for, unless the options say otherwise."""
-    from splitbrain.harness.history.foreign.jepsen_folder import read_folder
     from splitbrain.harness.judging import foreign_runs
+    from splitbrain.history.foreign.jepsen_folder import read_folder
 
     folder = read_within(budget, path, read_folder, path)
     history = read_within(budget, options.path, load_history, options.path, options, folder.models)

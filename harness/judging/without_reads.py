@@ -17,12 +17,12 @@ from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.core.examples import group_by_name, list_unlisted
 from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
 from splitbrain.checkers.core.recheck import recheck
-from splitbrain.harness.history import History
-from splitbrain.harness.history.functions import is_read_only
-from splitbrain.harness.history.op import NEMESIS, Op, encode_canonical
-from splitbrain.harness.history.operations import FAIL
-from splitbrain.harness.verdicts.anomalies import find_kind
-from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict
+from splitbrain.history import History
+from splitbrain.history.functions import is_read_only
+from splitbrain.history.op import NEMESIS, Op, encode_canonical
+from splitbrain.history.operations import FAIL
+from splitbrain.verdicts.anomalies import find_kind
+from splitbrain.verdicts.verdict import AnomalyKind, Verdict
 
 CONFLICTING_UPDATES: Final = AnomalyKind(
     name="conflicting-updates",

@@ -2,12 +2,6 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.interfaces.conditions import Condition, when_option
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
-from splitbrain.harness.interfaces.product_protocol import Digest, Members, Node, Start, Status
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.interfaces.system import LARGE_VALUE, Recipe, System
-from splitbrain.harness.interfaces.upgrades import Upgrades
 from splitbrain.harness.products.faults import fail_over_fault, product_fault
 from splitbrain.harness.products.http import JsonStream, open_http, request_json
 from splitbrain.harness.products.key_value import KeyValue, Pauses, Refused
@@ -15,7 +9,13 @@ from splitbrain.harness.products.membership import Elastic
 from splitbrain.harness.products.recipes import apt, conda, go_module, maven, wheel
 from splitbrain.harness.products.sql import Sql
 from splitbrain.harness.products.tls import make_certificate, make_tls_context
-from splitbrain.harness.promises.table import Break, PromiseTable, stale_reads
+from splitbrain.interfaces.conditions import Condition, when_option
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.interfaces.product_protocol import Digest, Members, Node, Start, Status
+from splitbrain.interfaces.protocols import Option
+from splitbrain.interfaces.system import LARGE_VALUE, Recipe, System
+from splitbrain.interfaces.upgrades import Upgrades
+from splitbrain.promises.table import Break, PromiseTable, stale_reads
 
 __all__ = [
     "LARGE_VALUE",

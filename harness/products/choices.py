@@ -14,10 +14,10 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.plan.flags import format_flag
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.base.errors import PlanError
+from splitbrain.plan import Plan, Setting
+from splitbrain.plan.flags import format_flag
+from splitbrain.randomness.streams import Streams
 
 COMMANDS: Final = ("server", "upgrade_server", "client", "init_command", "ready_command", "leader_command")
 """The options that may hold choices."""

@@ -28,12 +28,12 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.client_proxy import ClientProxy, Connection, Direction
-from splitbrain.harness.history.answers import MALFORMED
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.product_protocol import members_at
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.products.client_examples import Example, Exchange, insert_key
 from splitbrain.harness.products.client_program import LOG
+from splitbrain.history.answers import MALFORMED
+from splitbrain.history.op import Op
+from splitbrain.interfaces.product_protocol import members_at
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.workloads.client_examples import Example, Exchange, insert_key
 
 ATTEMPTS: Final = 8
 LAG_S: Final = 10.0

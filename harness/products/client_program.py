@@ -20,10 +20,10 @@ from typing import Annotated, Any, Final, Literal, cast
 
 import msgspec
 
-from splitbrain.harness.base import commands
-from splitbrain.harness.base.redaction import redact, redact_report
-from splitbrain.harness.history.op import Op, Version
-from splitbrain.harness.history.repeated_names import find_repeated_name
+from splitbrain.base import commands
+from splitbrain.base.redaction import redact, redact_report
+from splitbrain.history.op import Op, Version
+from splitbrain.history.repeated_names import find_repeated_name
 
 STDIN, STDOUT, STDERR = range(3)
 LINE_BYTES_MAX: Final = 16 << 20

@@ -17,18 +17,9 @@ from collections import Counter
 from collections.abc import Coroutine, Mapping, Sequence
 from typing import Any, Final, Protocol
 
-from splitbrain.harness.base.errors import PlanError, SetupError
-from splitbrain.harness.history.answers import MALFORMED, AnswerCheck
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.conditions import Condition
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.protocols import Cluster, Option
-from splitbrain.harness.interfaces.system import VALUE_BYTES_MAX, GivenClients, System
-from splitbrain.harness.plan import Plan
+from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.products.choices import insert_values
 from splitbrain.harness.products.client_check import ClientCheck
-from splitbrain.harness.products.client_examples import Example
 from splitbrain.harness.products.client_program import (
     GRACE_S,
     LOG,
@@ -37,6 +28,15 @@ from splitbrain.harness.products.client_program import (
     complete,
     lacks_result,
 )
+from splitbrain.history.answers import MALFORMED, AnswerCheck
+from splitbrain.history.header import Header
+from splitbrain.history.op import Op
+from splitbrain.interfaces.conditions import Condition
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.protocols import Cluster, Option
+from splitbrain.interfaces.system import VALUE_BYTES_MAX, GivenClients, System
+from splitbrain.plan import Plan
+from splitbrain.workloads.client_examples import Example
 
 CLIENT: Final = Option(
     name="client", default="", help='a URL such as redis://{host}:{port}, or a program such as "python3 client.py"'

@@ -24,17 +24,11 @@ from urllib.parse import parse_qsl, unquote
 
 import msgspec
 
-from splitbrain.harness.base import output, passwords, redaction, registry, shutdown
-from splitbrain.harness.base.blocking_calls import call
-from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError, suggest_name
-from splitbrain.harness.base.ledger import Change, LedgerEntry, fingerprint_variables, undo_leftovers
+from splitbrain.base import output, passwords, redaction, registry, shutdown
+from splitbrain.base.blocking_calls import call
+from splitbrain.base.errors import InfrastructureError, PlanError, SetupError, suggest_name
+from splitbrain.base.ledger import Change, LedgerEntry, fingerprint_variables, undo_leftovers
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.product_protocol import LOOPBACK, Members, members_at
-from splitbrain.harness.interfaces.protocols import CLIENTS, Client, Cluster
-from splitbrain.harness.interfaces.system import GivenClients, System
-from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.choices import insert_values
 from splitbrain.harness.products.client_programs import CLIENT, format_address
 from splitbrain.harness.products.url_tls import (
@@ -44,6 +38,12 @@ from splitbrain.harness.products.url_tls import (
     check_tls_mode,
     normalize_tls_parameters,
 )
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.product_protocol import LOOPBACK, Members, members_at
+from splitbrain.interfaces.protocols import CLIENTS, Client, Cluster
+from splitbrain.interfaces.system import GivenClients, System
+from splitbrain.plan import Plan, Setting
 
 SCHEME: Final = re.compile(r"([A-Za-z][\w+.-]*)://")
 BEGINS_QUERY: Final = re.compile(r"\?[\w.-]+=")

@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.blocking_calls import call
+from splitbrain.base import registry
+from splitbrain.base.blocking_calls import call
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, on_each_node
 from splitbrain.harness.faults.links import links_of
-from splitbrain.harness.interfaces.protocols import Net
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.verdicts.fault_facts import Damage, Effect
+from splitbrain.interfaces.protocols import Net
+from splitbrain.interfaces.system import System
+from splitbrain.verdicts.fault_facts import Damage, Effect
 
 
 def product_fault(

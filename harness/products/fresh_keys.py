@@ -9,10 +9,10 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.base.ledger import MANUAL, LedgerEntry
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.scans import SCANS
-from splitbrain.harness.interfaces.protocols import Client, Cluster
+from splitbrain.base.ledger import MANUAL, LedgerEntry
+from splitbrain.history.op import Op
+from splitbrain.history.scans import SCANS
+from splitbrain.interfaces.protocols import Client, Cluster
 
 UNSUPPORTED: Final = frozenset({"watch", "poll"})
 """Operations whose values and answers name keys. `FreshKeys` does not rename those."""

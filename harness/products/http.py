@@ -20,8 +20,8 @@ from http import HTTPStatus
 from threading import Event, Semaphore, Thread
 from typing import TYPE_CHECKING, Any, Final
 
-from splitbrain.harness.base import clock
-from splitbrain.harness.interfaces.product_protocol import Node
+from splitbrain.base import clock
+from splitbrain.interfaces.product_protocol import Node
 
 if TYPE_CHECKING:
     from ssl import SSLContext

@@ -21,14 +21,9 @@ from urllib.parse import quote, urlsplit
 
 from msgspec.structs import replace
 
-from splitbrain.harness.base import redaction, registry
-from splitbrain.harness.base.blocking_calls import call
-from splitbrain.harness.base.errors import PlanError, SetupError
-from splitbrain.harness.history.answers import MALFORMED
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.plan.flags import format_flag
+from splitbrain.base import redaction, registry
+from splitbrain.base.blocking_calls import call
+from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.products.client_programs import NamesOperations, format_address
 from splitbrain.harness.products.client_urls import NOT_ALLOWED_S, ClientUrl, UrlClients
 from splitbrain.harness.products.fresh_keys import record_key_prefix
@@ -44,7 +39,12 @@ from splitbrain.harness.products.http_requests import (
     parse_api,
 )
 from splitbrain.harness.products.url_tls import TlsMode
-from splitbrain.harness.verdicts.guarantees import find_covering
+from splitbrain.history.answers import MALFORMED
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.plan import Plan, Setting
+from splitbrain.plan.flags import format_flag
+from splitbrain.verdicts.guarantees import find_covering
 
 if TYPE_CHECKING:
     from urllib3 import HTTPConnectionPool

@@ -17,10 +17,10 @@ from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import quote
 
-from splitbrain.harness.base.errors import PlanError, suggest_name
-from splitbrain.harness.interfaces.conditions import when_set
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.plan.flags import format_flag
+from splitbrain.base.errors import PlanError, suggest_name
+from splitbrain.interfaces.conditions import when_set
+from splitbrain.interfaces.protocols import Option
+from splitbrain.plan.flags import format_flag
 
 READS: Final = {
     "write": "http_read",

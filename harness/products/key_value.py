@@ -25,13 +25,13 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
-from splitbrain.harness.base.blocking_calls import call
-from splitbrain.harness.base.clock import sleep_s
-from splitbrain.harness.history.op import Op, Version
-from splitbrain.harness.history.scans import SCANS, WRITES, select_rows
-from splitbrain.harness.interfaces.product_protocol import Members
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.interfaces.system import SLOW_REQUEST, System
+from splitbrain.base.blocking_calls import call
+from splitbrain.base.clock import sleep_s
+from splitbrain.history.op import Op, Version
+from splitbrain.history.scans import SCANS, WRITES, select_rows
+from splitbrain.interfaces.product_protocol import Members
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.interfaces.system import SLOW_REQUEST, System
 
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that it can still tell `fail` from `info`."""

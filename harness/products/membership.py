@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from splitbrain.harness.base.blocking_calls import call
-from splitbrain.harness.interfaces.product_protocol import Node
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.interfaces.system import System
+from splitbrain.base.blocking_calls import call
+from splitbrain.interfaces.product_protocol import Node
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.interfaces.system import System
 
 
 class Elastic(System):

@@ -20,17 +20,8 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, Self
 
-from splitbrain.harness.base import commands
-from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError
-from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.interfaces.conditions import when_set
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.lifecycle import NORMAL_EXITS
-from splitbrain.harness.interfaces.product_protocol import Address, Members, Node, Start, is_listening
-from splitbrain.harness.interfaces.protocols import Cluster, Option
-from splitbrain.harness.interfaces.system import POLL_S, System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.flags import format_flag
+from splitbrain.base import commands
+from splitbrain.base.errors import InfrastructureError, PlanError, SetupError
 from splitbrain.harness.products.choices import insert_values
 from splitbrain.harness.products.client_programs import format_address
 from splitbrain.harness.products.placeholders import (
@@ -41,6 +32,15 @@ from splitbrain.harness.products.placeholders import (
     refuse_unknown_ports,
     treats_first_apart,
 )
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.interfaces.conditions import when_set
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.lifecycle import NORMAL_EXITS
+from splitbrain.interfaces.product_protocol import Address, Members, Node, Start, is_listening
+from splitbrain.interfaces.protocols import Cluster, Option
+from splitbrain.interfaces.system import POLL_S, System
+from splitbrain.plan import Plan
+from splitbrain.plan.flags import format_flag
 
 Addresses = Mapping[str, tuple[str, int]]
 HOST_AND_NUMBER: Final = re.compile(r"\{host\}(?::| +(?:-[pP] *|--port[ =])?)(\d{2,5})\b")

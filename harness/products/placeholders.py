@@ -19,9 +19,9 @@ import shlex
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from splitbrain.harness.base.errors import PlanError, suggest_name
-from splitbrain.harness.interfaces.product_protocol import Node
+from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.harness.products.client_programs import format_address
+from splitbrain.interfaces.product_protocol import Node
 
 VALUES: Final = ("node", "host", "port", "data", "number")
 LISTS: Final = ("peers", "addresses", "others", "each", "first")

@@ -28,9 +28,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.base import commands
-from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.interfaces.system import Recipe
+from splitbrain.base import commands
+from splitbrain.base.errors import InfrastructureError
+from splitbrain.interfaces.system import Recipe
 
 FETCH_S: Final = 900
 INSTALL: Final = """ARG BASE

@@ -19,14 +19,14 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from splitbrain.harness.history.functions import OPENING_BALANCE
-from splitbrain.harness.history.scans import COMPARISONS, SCANS, WRITES
-from splitbrain.harness.interfaces.conditions import TRANSACTIONS
-from splitbrain.harness.interfaces.product_protocol import Members, Node
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.interfaces.system import LARGE_VALUE
-from splitbrain.harness.plan import Setting
 from splitbrain.harness.products.key_value import KeyValue, Pauses, Refused
+from splitbrain.history.functions import OPENING_BALANCE
+from splitbrain.history.scans import COMPARISONS, SCANS, WRITES
+from splitbrain.interfaces.conditions import TRANSACTIONS
+from splitbrain.interfaces.product_protocol import Members, Node
+from splitbrain.interfaces.protocols import Option
+from splitbrain.interfaces.system import LARGE_VALUE
+from splitbrain.plan import Setting
 
 TABLE: Final = "CREATE TABLE IF NOT EXISTS splitbrain (k varchar(100) PRIMARY KEY, v text NOT NULL, n bigint NOT NULL)"
 READ: Final = "SELECT v, n FROM splitbrain WHERE k = %s"

@@ -14,7 +14,7 @@ from ssl import PROTOCOL_TLS_CLIENT, SSLContext
 from tempfile import NamedTemporaryFile
 from typing import Final
 
-from splitbrain.harness.interfaces.product_protocol import LOOPBACK, Members
+from splitbrain.interfaces.product_protocol import LOOPBACK, Members
 
 # A clock fault must not make the certificate expire.
 VALID_FROM: Final = datetime(1970, 1, 1, tzinfo=UTC)

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
-from splitbrain.harness.base.errors import PlanError, suggest_name
+from splitbrain.base.errors import PlanError, suggest_name
 
 
 class TlsMode(Enum):

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.products.http import JsonStream
 from splitbrain.harness.products.key_value import KeyValueClient, Refused
+from splitbrain.history.op import Op
 
 RESPONSES_MAX: Final = 200
 """The most responses that one operation takes from a stream."""

@@ -18,13 +18,13 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from splitbrain.base.deadline import TimeIsUp, deadline_after
+from splitbrain.base.errors import StoreError
 from splitbrain.harness.archive.store import Run, create_run
-from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
-from splitbrain.harness.base.errors import StoreError
 from splitbrain.harness.publishing import records
 from splitbrain.harness.publishing.stories import build_run_story, build_story_without_history, render_run
 from splitbrain.harness.runs.repeat_command import repeat_command
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
     from splitbrain.harness.archive.record import Record

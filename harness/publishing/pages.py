@@ -13,25 +13,25 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from splitbrain.base import commands, plugin_files
+from splitbrain.base.errors import InfrastructureError, StoreError
+from splitbrain.base.output import warn
 from splitbrain.checkers import sessions
 from splitbrain.checkers.core.compose import check_here
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import commands, plugin_files
-from splitbrain.harness.base.errors import InfrastructureError, StoreError
-from splitbrain.harness.base.output import warn
 from splitbrain.harness.environments.simulation.recording import Recording
-from splitbrain.harness.history import History
-from splitbrain.harness.history.files import digest_of
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.judging import suites
 from splitbrain.harness.runs.repeat_command import add_folder
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.states import find_level_states, find_undecided
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import History
+from splitbrain.history.files import digest_of
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.system import System
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.html.messages import FILE, decode_messages, encode_messages, pair_messages
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.states import find_level_states, find_undecided
+from splitbrain.verdicts.verdict import Verdict
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from splitbrain.harness.base import clock, output
+from splitbrain.base import clock, output
 from splitbrain.reports.text import sanitize
 
 PLAIN_INTERVAL_S: Final = 5.0

@@ -14,21 +14,21 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from splitbrain.base.errors import PlanError, StoreError, UsageError
+from splitbrain.base.system_files import short_name
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.record import DECIDED, Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
-from splitbrain.harness.base.system_files import short_name
-from splitbrain.harness.interfaces.options import unprefix_options
-from splitbrain.harness.interfaces.product_protocol import OFFICIAL, RECIPE
 from splitbrain.harness.judging.outcome import decide_rest
-from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.choices import forget_values
 from splitbrain.harness.publishing.stories import complete_result
 from splitbrain.harness.runs.resolve import find_system, select
-from splitbrain.harness.verdicts.anomalies import list_anomalies, merge_symptoms
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.interfaces.options import unprefix_options
+from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE
+from splitbrain.plan import Plan, Setting
 from splitbrain.reports.story.guarantees import select_untested
+from splitbrain.verdicts.anomalies import list_anomalies, merge_symptoms
+from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
     from splitbrain.reports.story import Story

@@ -12,24 +12,24 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from splitbrain.base import system_files
+from splitbrain.base.deadline import TimeIsUp, deadline_after
+from splitbrain.base.errors import UsageError
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import system_files
-from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.history import History
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import build_plan
-from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.harness.runs.promises import promises_of
-from splitbrain.harness.verdicts.anomalies import list_anomalies
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.history import History
+from splitbrain.plan import Plan
+from splitbrain.plan.plan import build_plan
+from splitbrain.promises.explain import RunPromises
+from splitbrain.verdicts.anomalies import list_anomalies
+from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.system import System
     from splitbrain.harness.runs.finished import FinishedRun
-    from splitbrain.harness.verdicts.verdict import Anomaly
+    from splitbrain.interfaces.system import System
     from splitbrain.reports.story import Story, StorySources
     from splitbrain.reports.story.stored import RunContents
+    from splitbrain.verdicts.verdict import Anomaly
 
 
 def read_result(run: Run) -> Result:

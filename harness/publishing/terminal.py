@@ -22,14 +22,14 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
-from splitbrain.harness.base import plugin_files
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.base import plugin_files
 from splitbrain.harness.publishing.progress import PlainLines
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.repeat_command import add_folder, repeat_command
 from splitbrain.harness.runs.resolve import Test
+from splitbrain.history.op import Op
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.protocols import Cluster
 from splitbrain.reports.terminal.live import LivePanel
 
 KEY_HELP: Final = "keys    s open operations   q finish early"

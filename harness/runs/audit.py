@@ -24,16 +24,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
-from splitbrain.checkers.health.exits import may_stay_down
 from splitbrain.harness.faults.schedule.script import AUDITING
-from splitbrain.harness.history.audits import Audit, AuditState, Difference
-from splitbrain.harness.history.faults import FaultWindow, fault_windows
-from splitbrain.harness.history.op import NEMESIS, NOT_WELL, Op
-from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
-from splitbrain.harness.interfaces.protocols import ChangesMembers, Client, Cluster
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
+from splitbrain.harness.health.exits import may_stay_down
 from splitbrain.harness.runs.replicas import (
     BATCH_S,
     LEAD,
@@ -52,7 +44,15 @@ from splitbrain.harness.runs.replicas import (
     Reader,
     ask_product,
 )
-from splitbrain.harness.verdicts.guarantees import EVENTUAL
+from splitbrain.history.audits import Audit, AuditState, Difference
+from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.op import NEMESIS, NOT_WELL, Op
+from splitbrain.history.recorder import Recorder
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.interfaces.protocols import ChangesMembers, Client, Cluster
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.verdicts.guarantees import EVENTUAL
 
 if TYPE_CHECKING:
     from splitbrain.workloads.protocol import Workload

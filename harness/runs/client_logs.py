@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from splitbrain.harness.base.redaction import redact
+from splitbrain.base.redaction import redact
 
 
 @contextmanager

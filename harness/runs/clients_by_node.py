@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Client
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Client
 
 
 class ClientsByNode:

@@ -34,8 +34,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from splitbrain.base.errors import InfrastructureError, PlanError, SetupError, SplitbrainError, StoreError
+from splitbrain.generator import Generator, clients, phases, sleep, time_limit
+from splitbrain.generator import any_ as either
+from splitbrain.generator.timing import rush_at_faults
 from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, Run
-from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError, SplitbrainError, StoreError
 from splitbrain.harness.faults.blind_spots import describe_blind_spot, describe_blind_spots
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.client_proxy import ClientProxy
@@ -50,22 +53,8 @@ from splitbrain.harness.faults.schedule.sampling import draw_faults
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.triggers import ELECTED, POLL_S, TriggerWatch
 from splitbrain.harness.faults.targets import needs_leader
-from splitbrain.harness.generator import Generator, clients, phases, sleep, time_limit
-from splitbrain.harness.generator import any_ as either
-from splitbrain.harness.generator.timing import rush_at_faults
-from splitbrain.harness.history.answers import AnswerCheck
-from splitbrain.harness.history.holders import Holders
-from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL, READS_CUT, STOPPED, Op
-from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.interfaces.environment_kind import Environment, environment_traits
-from splitbrain.harness.interfaces.options import unprefix_options
-from splitbrain.harness.interfaces.protocols import CLIENTS, Client, Cluster, MayMissPrograms, Traced
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import FileOperation, PlannedFault
 from splitbrain.harness.products.client_urls import is_program
 from splitbrain.harness.products.fresh_keys import UNSUPPORTED, FreshKeys, record_key_prefix
-from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.audit import Auditor, can_audit
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
 from splitbrain.harness.runs.default_faults import without_clock_faults
@@ -76,6 +65,17 @@ from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.quiet_period import ask_node, wait_until_caught_up
 from splitbrain.harness.runs.server_watch import ServerWatch, any_final_read_succeeded
 from splitbrain.harness.runs.upgrade import RollingUpgrade
+from splitbrain.history.answers import AnswerCheck
+from splitbrain.history.holders import Holders
+from splitbrain.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL, READS_CUT, STOPPED, Op
+from splitbrain.history.recorder import Recorder
+from splitbrain.interfaces.environment_kind import Environment, environment_traits
+from splitbrain.interfaces.options import unprefix_options
+from splitbrain.interfaces.protocols import CLIENTS, Client, Cluster, MayMissPrograms, Traced
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.plan.script import FileOperation, PlannedFault
+from splitbrain.randomness.streams import Streams
 from splitbrain.workloads.convergence import find_patience_s
 
 if TYPE_CHECKING:

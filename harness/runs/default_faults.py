@@ -14,10 +14,10 @@ from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.episodes import EPISODES, find_episode, list_feasible
-from splitbrain.harness.interfaces.protocols import CLIENTS
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import FAULT_FIELDS
 from splitbrain.harness.runs.promises import ResolvedTest, find_promised, may_kill_all
+from splitbrain.interfaces.protocols import CLIENTS
+from splitbrain.plan import Plan
+from splitbrain.plan.plan import FAULT_FIELDS
 
 NEEDED: Final = ("partition", "kill")
 """A default run that cannot inject these would test little. It is refused, with advice."""

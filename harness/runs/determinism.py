@@ -13,7 +13,7 @@ from splitbrain.harness.judging.judge import with_failure
 from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.verdicts.verdict import FAILED
+from splitbrain.verdicts.verdict import FAILED
 
 
 def run_again(first: FinishedRun) -> FinishedRun:

@@ -11,10 +11,10 @@ from typing import Protocol
 
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.interpreter import Interpreter
+from splitbrain.history.recorder import Recorder
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.plan import Plan
 
 
 @dataclass(frozen=True)

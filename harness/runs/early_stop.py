@@ -19,9 +19,9 @@ import msgspec
 
 from splitbrain.checkers.core.separate_process import BackgroundCall
 from splitbrain.checkers.core.watching import Watcher, follow_file
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.runs.promises import find_promised
 from splitbrain.harness.runs.resolve import Test
+from splitbrain.history.op import Op
 
 ASK_EVERY_NS: Final = 20_000_000
 """How often the other process is asked for its result. That takes a system call."""

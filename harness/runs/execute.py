@@ -21,15 +21,14 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from splitbrain.base import output, redaction, shutdown, system_files
+from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError
+from splitbrain.base.ledger import FAULT_KINDS, MANUAL, Ledger, temporary_folder, undo_leftovers
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import output, redaction, shutdown, system_files
-from splitbrain.harness.base.errors import BudgetError, HistoryError, SplitbrainError
-from splitbrain.harness.base.ledger import FAULT_KINDS, MANUAL, Ledger, temporary_folder, undo_leftovers
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.faults.catalogue import list_facts
-from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs.client_logs import logging_to
@@ -43,7 +42,8 @@ from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quie
 from splitbrain.harness.runs.promises import judges_sessions
 from splitbrain.harness.runs.read_back import read_and_judge, result_of_failure
 from splitbrain.harness.runs.resolve import Test
-from splitbrain.harness.verdicts.fault_facts import FAULTS_FILE, encode_facts
+from splitbrain.history.files import digest_of
+from splitbrain.verdicts.fault_facts import FAULTS_FILE, encode_facts
 
 Detail = Literal["nothing", "messages", "everything"]
 """What a simulation records besides the history: messages for the report's page, or everything for a trace."""

@@ -7,18 +7,18 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from splitbrain.harness.base import output
-from splitbrain.harness.verdicts.verdict import Anomaly, Outcome, flatten_verdicts
+from splitbrain.base import output
+from splitbrain.verdicts.verdict import Anomaly, Outcome, flatten_verdicts
 
 if TYPE_CHECKING:
     from splitbrain.harness.archive.store import Run
     from splitbrain.harness.environments.simulation.recording import Recording
-    from splitbrain.harness.history import History
-    from splitbrain.harness.plan import Plan
-    from splitbrain.harness.plan.script import FileOperation
-    from splitbrain.harness.randomness.moments import Memory
     from splitbrain.harness.runs.resolve import Test
-    from splitbrain.harness.verdicts.result import Result
+    from splitbrain.history import History
+    from splitbrain.plan import Plan
+    from splitbrain.plan.script import FileOperation
+    from splitbrain.randomness.moments import Memory
+    from splitbrain.verdicts.result import Result
 
 
 @dataclass(frozen=True, repr=False)

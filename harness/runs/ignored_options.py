@@ -13,11 +13,11 @@ import msgspec
 
 from splitbrain.harness.faults.catalogue import find_fault, find_needs
 from splitbrain.harness.faults.schedule.episodes import find_episode
-from splitbrain.harness.interfaces.conditions import FAULTS, Condition, RunTraits
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS, format_flag
-from splitbrain.harness.plan.plan import TABLES, Fields
 from splitbrain.harness.runs.resolve import Selection, Test, find_environments_with, select
+from splitbrain.interfaces.conditions import FAULTS, Condition, RunTraits
+from splitbrain.plan import Plan
+from splitbrain.plan.flags import FLAGS, THRESHOLDS, format_flag
+from splitbrain.plan.plan import TABLES, Fields
 
 
 def _has_partitions(run: RunTraits) -> bool:

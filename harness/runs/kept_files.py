@@ -10,10 +10,10 @@ from contextlib import contextmanager
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+from splitbrain.base.errors import InfrastructureError, RemoteError
+from splitbrain.base.ledger import temporary_folder
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError
-from splitbrain.harness.base.ledger import temporary_folder
-from splitbrain.harness.interfaces.product_protocol import Node
+from splitbrain.interfaces.product_protocol import Node
 
 SIZE_MAX: Final = "16M"
 FILES_MAX: Final = 100

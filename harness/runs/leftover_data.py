@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 
-from splitbrain.harness.base import output, redaction
-from splitbrain.harness.base.ledger import LedgerEntry
+from splitbrain.base import output, redaction
+from splitbrain.base.ledger import LedgerEntry
 from splitbrain.harness.environments.compose.undo import find_address
 from splitbrain.harness.products.client_programs import CLIENT
 from splitbrain.harness.products.client_urls import find_url_clients

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from splitbrain.harness.history.op import Op
-    from splitbrain.harness.interfaces.environment_kind import Environment
-    from splitbrain.harness.interfaces.protocols import Cluster
+    from splitbrain.history.op import Op
+    from splitbrain.interfaces.environment_kind import Environment
+    from splitbrain.interfaces.protocols import Cluster
 
 
 class Observer:

@@ -26,20 +26,20 @@ from typing import Final, get_args
 
 import msgspec
 
-from splitbrain.harness.base import clock, commands, output, registry, shutdown
-from splitbrain.harness.base.errors import InfrastructureError, PlanError, suggest_name
-from splitbrain.harness.base.ledger import Change, LedgerEntry, fingerprint_variables
-from splitbrain.harness.base.shell import KILL_SESSION, ShellCommand
+from splitbrain.base import clock, commands, output, registry, shutdown
+from splitbrain.base.errors import InfrastructureError, PlanError, suggest_name
+from splitbrain.base.ledger import Change, LedgerEntry, fingerprint_variables
+from splitbrain.base.shell import KILL_SESSION, ShellCommand
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
 from splitbrain.harness.faults.schedule.episodes import EPISODES
 from splitbrain.harness.faults.targets import ClusterView, validate
-from splitbrain.harness.history.faults import WITHOUT_PROOF
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import OwnFault
 from splitbrain.harness.products.placeholders import fill_placeholders, list_port_names, refuse_typos
-from splitbrain.harness.verdicts.fault_facts import Effect, Verbs
+from splitbrain.history.faults import WITHOUT_PROOF
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.plan.plan import OwnFault
+from splitbrain.verdicts.fault_facts import Effect, Verbs
 
 NAME: Final = re.compile(r"[a-z][a-z0-9]*(-[a-z0-9]+)*")
 POLL_S: Final = 0.02

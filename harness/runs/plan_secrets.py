@@ -6,11 +6,11 @@ import os
 import re
 from typing import Final
 
-from splitbrain.harness.base import passwords, redaction
-from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
+from splitbrain.base import passwords, redaction
 from splitbrain.harness.products import http_requests
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
 
 LABELLED_VARIABLE: Final = re.compile(r"""(?:(?P<label>[\w.-]+)["']? *[:=] *["']?(?:\w+ )?)?\$\{(?P<name>\w+)\}""")
 """A variable in a request, with the name of its header, parameter or field."""
@@ -43,7 +43,7 @@ def _join_public_texts(plan: Plan) -> str:
 
 def register_ambient_secrets(plan: Plan, system: System, environment: Environment) -> None:
     """Register the target's credentials, and those in our own variables, which drivers and commands inherit."""
-    from splitbrain.checkers.health import log_pattern, missing_data  # `run --help` must not wait for NumPy
+    from splitbrain.harness.health import log_pattern, missing_data  # `run --help` must not wait for NumPy
 
     redaction.add_environment(os.environ)
     environment.register_secrets(plan.options)

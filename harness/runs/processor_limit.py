@@ -31,8 +31,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.base import clock, output
-from splitbrain.harness.plan import Plan
+from splitbrain.base import clock, output
+from splitbrain.plan import Plan
 from splitbrain.workloads.convergence import find_patience_s
 
 SAFETY_FACTOR: Final = 4.0

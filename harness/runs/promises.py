@@ -11,15 +11,15 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.interfaces.options import unprefix_options
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.judging import suites
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.promises.explain import RunPromises
-from splitbrain.harness.promises.table import Break, PromiseTable
-from splitbrain.harness.verdicts.fault_facts import find_facts
-from splitbrain.harness.verdicts.guarantees import (
+from splitbrain.interfaces.options import unprefix_options
+from splitbrain.plan import Plan
+from splitbrain.promises.explain import RunPromises
+from splitbrain.promises.table import Break, PromiseTable
+from splitbrain.verdicts.fault_facts import find_facts
+from splitbrain.verdicts.guarantees import (
     AT_LEAST_ONCE,
     EVENTUAL,
     EXACTLY_ONCE,
@@ -37,7 +37,7 @@ from splitbrain.harness.verdicts.guarantees import (
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
-    from splitbrain.harness.interfaces.system import System
+    from splitbrain.interfaces.system import System
     from splitbrain.workloads.protocol import Workload
 
 WORKLOADS: Final[Mapping[str, str | None]] = {

@@ -19,8 +19,8 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Client
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Client
 from splitbrain.workloads.read_back import Question
 
 SHORTEST_SHARE: Final = 1 / 3

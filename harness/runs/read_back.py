@@ -5,11 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
+from splitbrain.base.output import escape_unencodable
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, Run
-from splitbrain.harness.base.output import escape_unencodable
-from splitbrain.harness.history import History
-from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.loading import read_within
 from splitbrain.harness.judging.outcome import build_failed_result
@@ -17,7 +15,9 @@ from splitbrain.harness.judging.run_facts import Failure, read_run_facts
 from splitbrain.harness.runs.promises import find_untested_promises, promises_of
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.history import History
+from splitbrain.history.reader import read_history
+from splitbrain.verdicts.result import Result
 
 
 def read_and_judge(

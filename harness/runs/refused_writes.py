@@ -13,9 +13,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from itertools import count
 from typing import Final, NamedTuple
 
-from splitbrain.checkers.health.refusals import REFUSALS_MIN, is_mismatch, is_write, list_last_refused
-from splitbrain.harness.history.op import Op
+from splitbrain.harness.health.refusals import REFUSALS_MIN, is_mismatch, is_write, list_last_refused
 from splitbrain.harness.runs.replicas import FIRST_MARK, Changes
+from splitbrain.history.op import Op
 
 ROUNDS_MIN: Final = 3
 """How often each node is asked, even if the time is up or a new key could be written."""

@@ -8,14 +8,14 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS, format_flag
-from splitbrain.harness.plan.plan import FAULT_FIELDS
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.products.client_urls import is_url
 from splitbrain.harness.runs.ignored_options import find_changed_fields, find_ignored
 from splitbrain.harness.runs.resolve import fill_in_options, select
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.plan import Plan
+from splitbrain.plan.flags import FLAGS, THRESHOLDS, format_flag
+from splitbrain.plan.plan import FAULT_FIELDS
 
 FROM_FILE: Final = "splitbrain run plan.json"
 

@@ -27,15 +27,15 @@ from typing import Any, ClassVar, Final, NamedTuple, Protocol
 
 from msgspec.structs import replace
 
-from splitbrain.harness.base import system_files
-from splitbrain.harness.base.blocking_calls import call
-from splitbrain.harness.history.audits import Difference
-from splitbrain.harness.history.functions import list_steps, may_write
-from splitbrain.harness.history.op import Op, encode_canonical
-from splitbrain.harness.history.scans import WRITES
-from splitbrain.harness.interfaces.product_protocol import Digest, Members
-from splitbrain.harness.interfaces.protocols import Client
-from splitbrain.harness.interfaces.system import System
+from splitbrain.base import system_files
+from splitbrain.base.blocking_calls import call
+from splitbrain.history.audits import Difference
+from splitbrain.history.functions import list_steps, may_write
+from splitbrain.history.op import Op, encode_canonical
+from splitbrain.history.scans import WRITES
+from splitbrain.interfaces.product_protocol import Digest, Members
+from splitbrain.interfaces.protocols import Client
+from splitbrain.interfaces.system import System
 
 READ_REPLICA: Final = "read-replica"
 """The operation by which a client program reads a node's own copy of a key."""

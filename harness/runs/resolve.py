@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
+from splitbrain.base import passwords, registry
+from splitbrain.base.errors import InfrastructureError, PlanError, SplitbrainError, suggest_name
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import passwords, registry
-from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError, suggest_name
 from splitbrain.harness.faults.catalogue import (
     available_faults,
     find_needs,
@@ -27,30 +27,7 @@ from splitbrain.harness.faults.catalogue import (
 )
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs, check_targets
 from splitbrain.harness.faults.targets import with_nodes_for_services
-from splitbrain.harness.interfaces import lifecycle
-from splitbrain.harness.interfaces.environment_kind import (
-    Environment,
-    EnvironmentKind,
-    all_environments,
-    environment_traits,
-    find_environment,
-)
-from splitbrain.harness.interfaces.options import prefix_clashing, unprefix_options
-from splitbrain.harness.interfaces.protocols import (
-    Counted,
-    EntersNamespace,
-    HasServices,
-    Option,
-    Simulated,
-    Traced,
-    Tunable,
-)
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.interfaces.upgrades import UPGRADE_TO
 from splitbrain.harness.judging import suites
-from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS, format_flag
-from splitbrain.harness.plan.plan import MOVE_FIELD, Fields, build_plan, replace_fault_aliases
 from splitbrain.harness.products.choices import draw_choices
 from splitbrain.harness.products.client_programs import CHECK_CLIENT, CLIENT, with_client_programs
 from splitbrain.harness.products.client_urls import UrlClients, find_url_clients, is_url, with_url_clients
@@ -68,6 +45,29 @@ from splitbrain.harness.runs.default_faults import (
 from splitbrain.harness.runs.own_faults import check_own_faults, declare_own_faults
 from splitbrain.harness.runs.plan_secrets import register_ambient_secrets, register_secrets
 from splitbrain.harness.runs.upgrade import check_upgrade
+from splitbrain.interfaces import lifecycle
+from splitbrain.interfaces.environment_kind import (
+    Environment,
+    EnvironmentKind,
+    all_environments,
+    environment_traits,
+    find_environment,
+)
+from splitbrain.interfaces.options import prefix_clashing, unprefix_options
+from splitbrain.interfaces.protocols import (
+    Counted,
+    EntersNamespace,
+    HasServices,
+    Option,
+    Simulated,
+    Traced,
+    Tunable,
+)
+from splitbrain.interfaces.system import System
+from splitbrain.interfaces.upgrades import UPGRADE_TO
+from splitbrain.plan import Plan, Setting
+from splitbrain.plan.flags import FLAGS, THRESHOLDS, format_flag
+from splitbrain.plan.plan import MOVE_FIELD, Fields, build_plan, replace_fault_aliases
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker

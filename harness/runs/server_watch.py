@@ -1,4 +1,4 @@
-"""Follows the servers of a run, and writes what it saw to `servers.json` (`harness/history/servers.py`).
+"""Follows the servers of a run, and writes what it saw to `servers.json` (`splitbrain/history/servers.py`).
 
 After the last fault, it also knows which servers are dead, so that no phase waits for them. A server is dead if it has
 exited and is not started again, or if it exits at every restart although its peers are there.
@@ -14,19 +14,20 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.health.exits import find_excuse, may_stay_down
-from splitbrain.checkers.health.refusals import may_end_writes
+from splitbrain.base import redaction
+from splitbrain.base.errors import InfrastructureError, SetupError, StoreError
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import redaction
-from splitbrain.harness.base.errors import InfrastructureError, SetupError, StoreError
-from splitbrain.harness.history.answers import MALFORMED
-from splitbrain.harness.history.audits import Audit
-from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.final_answers import FinalAnswers, find_final_answers, find_lapsed
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS, NOT_WELL, Op
-from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.history.servers import (
+from splitbrain.harness.health.exits import find_excuse, may_stay_down
+from splitbrain.harness.health.refusals import may_end_writes
+from splitbrain.harness.runs.refused_writes import FurtherWrites, wait_for_a_write
+from splitbrain.history.answers import MALFORMED
+from splitbrain.history.audits import Audit
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.final_answers import FinalAnswers, find_final_answers, find_lapsed
+from splitbrain.history.op import FINAL_READS, NEMESIS, NOT_WELL, Op
+from splitbrain.history.recorder import Recorder
+from splitbrain.history.servers import (
     FILE,
     NOT_LISTENING,
     NOT_SERVING,
@@ -37,9 +38,8 @@ from splitbrain.harness.history.servers import (
     Servers,
     quote_log,
 )
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.runs.refused_writes import FurtherWrites, wait_for_a_write
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.interfaces.system import System
 
 QUERY_TIMEOUT_S: Final = 30.0
 """Deadline for one question to a node."""

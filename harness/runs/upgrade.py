@@ -7,8 +7,8 @@
 Like an operator, it waits for each node to answer before it replaces the next. It does not wait for a partition to
 heal. While a node is being replaced, no fault begins or ends, because that would spoil the fault's evidence.
 
-The history records every step (`history/upgrades.py`). `checkers/health/evidence.py` requires that all nodes were
-confirmed, and `checkers/health/exits.py` reports a new version that does not start as a violation.
+The history records every step (`history/upgrades.py`). `harness/health/evidence.py` requires that all nodes were
+confirmed, and `harness/health/exits.py` reports a new version that does not start as a violation.
 
 Limits: steps that follow an upgrade, such as raising a feature version, are not taken.
 """
@@ -21,22 +21,22 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Final
 
-from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.history.circumstances import LEADER
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.servers import ServerExit
-from splitbrain.harness.history.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgrade_event
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.own_build import names_folder
-from splitbrain.harness.interfaces.protocols import Cluster, MayMissPrograms, StopsProcesses
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.interfaces.upgrades import is_version
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.products.own_server import CANNOT_RUN, OwnServer
 from splitbrain.harness.runs.promises import ResolvedTest, may_kill_all
+from splitbrain.history.circumstances import LEADER
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.servers import ServerExit
+from splitbrain.history.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgrade_event
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.own_build import names_folder
+from splitbrain.interfaces.protocols import Cluster, MayMissPrograms, StopsProcesses
+from splitbrain.interfaces.system import System
+from splitbrain.interfaces.upgrades import is_version
+from splitbrain.plan import Plan
+from splitbrain.plan.flags import format_flag
 
 POLL_S: Final = 0.2
 SETTLE_S: Final = 2.0

@@ -15,19 +15,19 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import Any, Self
 
-from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import PlanError, UsageError, suggest_name
-from splitbrain.harness.base.workers import open_pool
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.randomness.moments import format_memory
+from splitbrain.base import clock
+from splitbrain.base.errors import PlanError, UsageError, suggest_name
+from splitbrain.base.workers import open_pool
 from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.failure import FailingRun, locate_anomaly
-from splitbrain.harness.verdicts.anomalies import count_findings, list_anomalies
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.plan import Plan
+from splitbrain.randomness.moments import format_memory
+from splitbrain.verdicts.anomalies import count_findings, list_anomalies
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.verdict import Anomaly
 
 WantedAnomalies = frozenset[tuple[str, str]]
 """The anomalies that count as the same failure, each as (guarantee, name)."""

@@ -4,7 +4,7 @@
     same = with_memory(plan, memory)      # the same run again, whatever the seed
     without_memory(same) == plan
 
-Limits: simulation only. `harness/randomness/moments.py` implements these settings.
+Limits: simulation only. `splitbrain/randomness/moments.py` implements these settings.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.randomness.moments import (
+from splitbrain.plan import Plan
+from splitbrain.randomness.moments import (
     Memory,
     format_memory,
     format_skips,

@@ -13,9 +13,9 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 from splitbrain.harness.shrink.draws import with_gaps
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault, PlannedOp
 
 UNIT_DEFAULT_S: Final = 0.3
 """The time unit of a system without an election timeout. Constants that end in `_UNITS` are multiples of `unit_s`."""

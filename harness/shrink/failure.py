@@ -16,11 +16,11 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from splitbrain.harness.history.faults import FaultWindow, fault_windows
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import THERE, PlannedFault, PlannedOp
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.op import Op
+from splitbrain.plan import Plan
+from splitbrain.plan.script import THERE, PlannedFault, PlannedOp
+from splitbrain.verdicts.verdict import Anomaly
 
 
 @dataclass(frozen=True)

@@ -6,11 +6,11 @@ import re
 from pprint import pformat
 from typing import Any, Final
 
-from splitbrain.harness.base.output import escape_line
-from splitbrain.harness.plan import Plan
+from splitbrain.base.output import escape_line
 from splitbrain.harness.runs.ignored_options import find_changed_fields, find_ignored
 from splitbrain.harness.runs.resolve import select
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.plan import Plan
+from splitbrain.verdicts.verdict import Anomaly
 
 TEST_TEMPLATE: Final = '''"""{sentence}
 

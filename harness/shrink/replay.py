@@ -8,19 +8,19 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.environments.simulation.recording import Recording
-from splitbrain.harness.history.files import digest_of, read_content
-from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.publishing.keep import without_certificates
 from splitbrain.harness.publishing.stories import list_finished
 from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.history.files import digest_of, read_content
+from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.reports.traces.chrome_trace import build_chrome_trace
 from splitbrain.reports.traces.full_trace import format_events
+from splitbrain.verdicts.result import Result
 
 DIGEST_CHARACTERS = 32
 

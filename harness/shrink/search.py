@@ -16,11 +16,11 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.processor_limit import estimate_cost_s
 from splitbrain.harness.shrink import draws
 from splitbrain.harness.shrink.deletion import delete_all
 from splitbrain.harness.shrink.failure import FailingRun
+from splitbrain.plan import Plan
 
 SEEDS_MIN: Final = 5
 """The fewest seeds to try for a candidate whose draws are not replayed."""

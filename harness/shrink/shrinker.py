@@ -24,10 +24,9 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import SplitbrainError, UsageError
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.plan import Plan
+from splitbrain.base import clock
+from splitbrain.base.errors import SplitbrainError, UsageError
+from splitbrain.base.words import format_count
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.processor_limit import estimate_cost_s
@@ -47,7 +46,8 @@ from splitbrain.harness.shrink.search import (
     reseed,
 )
 from splitbrain.harness.shrink.window_passes import generate_guesses
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.plan import Plan
+from splitbrain.verdicts.verdict import Anomaly
 
 DETERMINISM_RUNS: Final = 3
 """How often a plan is run, with equal results, before it is shrunk."""

@@ -17,12 +17,12 @@ from msgspec.structs import replace
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.pacing import WAIT_SHARE
 from splitbrain.harness.faults.targets import FOLLOWER, VOTER
-from splitbrain.harness.history.circumstances import ELECTING, LEADER, LEASE_HOLDER, OLD_LEADER
-from splitbrain.harness.history.faults import FaultWindow, fault_windows
-from splitbrain.harness.history.holders import LOCK_HOLDER
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import THERE, PlannedFault, split_target
+from splitbrain.history.circumstances import ELECTING, LEADER, LEASE_HOLDER, OLD_LEADER
+from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.holders import LOCK_HOLDER
+from splitbrain.history.op import Op
+from splitbrain.plan import Plan
+from splitbrain.plan.script import THERE, PlannedFault, split_target
 
 LEAD_IN_S: Final = 1.5
 """How long clients work before the first fault of a short plan."""

@@ -20,10 +20,10 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 from splitbrain.harness.shrink import draws, edits
 from splitbrain.harness.shrink.failure import FailingRun
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault, PlannedOp
 
 _Element = TypeVar("_Element", PlannedFault, PlannedOp)
 

@@ -28,28 +28,28 @@ from typing import Any, Final, TypeVar
 import msgspec
 from msgspec.structs import replace
 
+from splitbrain.base.errors import InfrastructureError, PlanError, UsageError
 from splitbrain.checkers.core.protocol import Checker
-from splitbrain.harness.base.errors import InfrastructureError, PlanError, UsageError
+from splitbrain.generator import phases
 from splitbrain.harness.faults.catalogue import available_faults
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs
 from splitbrain.harness.faults.targets import aim_at_nodes, expand_service, validate
-from splitbrain.harness.generator import phases
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.answers import AnswerCheck
-from splitbrain.harness.history.functions import READS, is_read_only
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op
-from splitbrain.harness.history.validate import EventCheck
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import FAULT_ALIASES, Fields, is_generated
-from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.publishing.keep import begin_run, keep
 from splitbrain.harness.runs.driver import Controls
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored, describe_overridden
 from splitbrain.harness.runs.resolve import Test, require_available, resolve, select
+from splitbrain.history import Header
+from splitbrain.history.answers import AnswerCheck
+from splitbrain.history.functions import READS, is_read_only
+from splitbrain.history.op import FINAL_READS, NEMESIS, Op
+from splitbrain.history.validate import EventCheck
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.plan.plan import FAULT_ALIASES, Fields, is_generated
+from splitbrain.plan.script import PlannedFault
 from splitbrain.workloads.protocol import Workload
 
 T = TypeVar("T")

@@ -10,12 +10,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from splitbrain.base import system_files
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.archive.store import default_store
-from splitbrain.harness.base import system_files
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import Fields, is_generated
 from splitbrain.harness.publishing.keep import begin_run, keep
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
@@ -23,6 +20,9 @@ from splitbrain.harness.runs.ignored_options import GivenSettings, describe_igno
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly
 from splitbrain.harness.runs.resolve import Test, require_available, select
 from splitbrain.harness.runs.resolve import resolve as resolve_quietly
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.plan.plan import Fields, is_generated
 
 if TYPE_CHECKING:
     from splitbrain.workloads.protocol import Workload

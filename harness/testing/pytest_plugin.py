@@ -32,10 +32,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from splitbrain.harness.base import output
-from splitbrain.harness.base.errors import SplitbrainError, UsageError
-from splitbrain.harness.randomness import set_order
+from splitbrain.base import output
+from splitbrain.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.testing import MARK
+from splitbrain.randomness import set_order
 
 if TYPE_CHECKING:
     from splitbrain.harness.runs.finished import FinishedRun
@@ -137,7 +137,7 @@ def _list_fixtures(plugin: object) -> Iterator[str]:
 
 
 def _parse_count(text: str) -> int:
-    from splitbrain.harness.interfaces import arguments  # not at the top: every start of pytest loads this plug-in
+    from splitbrain.interfaces import arguments  # not at the top: every start of pytest loads this plug-in
 
     return arguments.count(text)
 
@@ -265,8 +265,8 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[DrivenCluster]:
 
 def _read_cluster_mark(request: pytest.FixtureRequest) -> dict[str, Any]:
     """Return the fields of the plan: those of the mark's file, if it names one, and then its keyword arguments."""
-    from splitbrain.harness.plan.plan import merge_fields, read_fields
     from splitbrain.harness.testing.plans import allow_if_file
+    from splitbrain.plan.plan import merge_fields, read_fields
 
     mark = request.node.get_closest_marker("cluster")
     if mark is None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from splitbrain.harness.testing import MARK
 
 if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.system import System
+    from splitbrain.interfaces.system import System
     from splitbrain.workloads.protocol import Workload
 
 F = TypeVar("F", bound=Callable[..., Any])

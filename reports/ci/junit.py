@@ -19,11 +19,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 from xml.etree import ElementTree
 
-from splitbrain.harness.base import plugin_files
-from splitbrain.harness.base.words import format_number
-from splitbrain.harness.verdicts.anomalies import count_anomalies
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import FAILED, INTERRUPTED_CODE, Anomaly, Verdict, flatten_verdicts
+from splitbrain.base import plugin_files
+from splitbrain.base.words import format_number
 from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.guarantees import find_gap, list_guarantee_rows
@@ -46,6 +43,9 @@ from splitbrain.reports.text import (
     format_name,
     sanitize,
 )
+from splitbrain.verdicts.anomalies import count_anomalies
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.verdict import FAILED, INTERRUPTED_CODE, Anomaly, Verdict, flatten_verdicts
 
 _ANOMALIES_MAX: Final = 10
 _FAULTS_MAX: Final = 50

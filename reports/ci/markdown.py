@@ -12,12 +12,9 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from splitbrain.harness.base import plugin_files
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history.circumstances import PHASES
-from splitbrain.harness.verdicts.anomalies import count_anomalies, list_anomalies, sort_worst_first
-from splitbrain.harness.verdicts.result import FaultEvidence, Result
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.base import plugin_files
+from splitbrain.base.words import format_count
+from splitbrain.history.circumstances import PHASES
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.guarantees import list_guarantee_rows
 from splitbrain.reports.story.structure import AnomalyGroup
@@ -43,6 +40,9 @@ from splitbrain.reports.terminal.coverage import (
 )
 from splitbrain.reports.terminal.report import format_story
 from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, format_duration, format_json, format_name, sanitize
+from splitbrain.verdicts.anomalies import count_anomalies, list_anomalies, sort_worst_first
+from splitbrain.verdicts.result import FaultEvidence, Result
+from splitbrain.verdicts.verdict import Verdict
 
 _ANOMALIES_MAX: Final = 10
 _FAULTS_MAX: Final = 50

@@ -15,9 +15,9 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE
 from splitbrain.reports.story import Story
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE
 
 ADDRESS = "https://json-schema.org/draft/2020-12/schema"
 

@@ -14,8 +14,8 @@ import math
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from splitbrain.harness.history import History
-from splitbrain.harness.history.clock_readings import list_clock_readings
+from splitbrain.history import History
+from splitbrain.history.clock_readings import list_clock_readings
 from splitbrain.reports.text import NAME_LIMIT, sanitize
 
 WIDTH: Final = 1000.0

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
-from splitbrain.harness.base import plugin_files
-from splitbrain.harness.verdicts.hunt import HuntFinding, HuntReport, name_anomalies
+from splitbrain.base import plugin_files
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.story import Story
+from splitbrain.verdicts.hunt import HuntFinding, HuntReport, name_anomalies
 
 TAGS: Final = {
     "valid": ("valid", "Valid"),

@@ -23,9 +23,9 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.harness.base.words import format_number
-from splitbrain.harness.history import History, Operations
-from splitbrain.harness.history.operations import OK, Interner
+from splitbrain.base.words import format_number
+from splitbrain.history import History, Operations
+from splitbrain.history.operations import OK, Interner
 from splitbrain.reports.html.packing import Blobs
 from splitbrain.reports.rows import has_times
 from splitbrain.reports.text import NAME_LIMIT, format_json, sanitize

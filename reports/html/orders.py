@@ -13,13 +13,13 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Any, Final
 
+from splitbrain.base.errors import SplitbrainError
 from splitbrain.checkers.linearizability.objects import build_objects
 from splitbrain.checkers.linearizability.partial_orders import Linearizer, ObjectOrder, PartialOrder, PlacedCall
 from splitbrain.checkers.linearizability.steps import TooManyStatesError
 from splitbrain.checkers.models import is_built_in, is_model, model
-from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import Interner
+from splitbrain.history import History
+from splitbrain.history.operations import Interner
 from splitbrain.reports.html.packing import Blobs
 from splitbrain.reports.text import sanitize
 

@@ -13,15 +13,10 @@ from typing import Any, Final
 
 from markupsafe import Markup, escape
 
-from splitbrain.harness.base.system_files import short_name
-from splitbrain.harness.base.words import format_count, format_number
-from splitbrain.harness.history import History
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.verdicts.anomalies import NumberedAnomaly, list_anomalies, sort_worst_first
-from splitbrain.harness.verdicts.guarantees import OF_SESSIONS, list_implied
-from splitbrain.harness.verdicts.result import FaultEvidence, Gap, Result
-from splitbrain.harness.verdicts.states import LevelState, choose_lattice, find_level_states
-from splitbrain.harness.verdicts.verdict import Anomaly, Outcome, Verdict
+from splitbrain.base.system_files import short_name
+from splitbrain.base.words import format_count, format_number
+from splitbrain.history import History
+from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.reports.html.clocks import plot_clocks
 from splitbrain.reports.html.drawings import SIGNS, draw_cycle, draw_density, draw_levels
 from splitbrain.reports.html.messages import NetworkMessage
@@ -58,6 +53,11 @@ from splitbrain.reports.text import (
     format_name,
     sanitize,
 )
+from splitbrain.verdicts.anomalies import NumberedAnomaly, list_anomalies, sort_worst_first
+from splitbrain.verdicts.guarantees import OF_SESSIONS, list_implied
+from splitbrain.verdicts.result import FaultEvidence, Gap, Result
+from splitbrain.verdicts.states import LevelState, choose_lattice, find_level_states
+from splitbrain.verdicts.verdict import Anomaly, Outcome, Verdict
 
 SCRIPTS: Final = (
     "data",

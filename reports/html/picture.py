@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from markupsafe import Markup
 
-from splitbrain.harness.base.words import format_number
+from splitbrain.base.words import format_number
 from splitbrain.reports.html.svg import element, format_share, group, join_classes
 from splitbrain.reports.story.picture import CLIENTS_MAX, IN_ROW, NODES_MAX, Axis, build_axis, find_span, is_timed
 from splitbrain.reports.story.structure import LogMark, Moment, NodeFault, NodeRow, Story, StoryOperation

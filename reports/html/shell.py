@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import jinja2
 
-from splitbrain.harness.base.words import format_count, format_number
+from splitbrain.base.words import format_count, format_number
 from splitbrain.reports.text import format_json
 
 HERE: Final = Path(__file__).parent

@@ -11,11 +11,9 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.history import History
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.verdicts.anomalies import NumberedAnomaly, list_anomalies
-from splitbrain.harness.verdicts.result import FaultEvidence, Result
+from splitbrain.history import History
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.op import Op
 from splitbrain.reports.html.messages import NetworkMessage, pack_messages
 from splitbrain.reports.html.operations import pack_operations
 from splitbrain.reports.html.orders import find_orders, pack_orders
@@ -26,6 +24,8 @@ from splitbrain.reports.story.logs import TimedLogLine
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.summary import format_fault_name
 from splitbrain.reports.text import LABEL_LIMIT, NAME_LIMIT, NOTE_LIMIT, PARAGRAPH_LIMIT, sanitize
+from splitbrain.verdicts.anomalies import NumberedAnomaly, list_anomalies
+from splitbrain.verdicts.result import FaultEvidence, Result
 
 ANOMALIES_MAX: Final = 100
 """How many anomalies get their sentence and all their operations. The others are marked by one operation."""

@@ -22,14 +22,11 @@ from typing import Final
 from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
-from splitbrain.harness.base.words import format_number
-from splitbrain.harness.history import History
-from splitbrain.harness.history.servers import KILLED_TO_LIFT, Overrun
-from splitbrain.harness.history.upgrades import find_upgrades
-from splitbrain.harness.plan.plan import Service
-from splitbrain.harness.verdicts.anomalies import find_kind, list_anomalies
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import AnomalyKind
+from splitbrain.base.words import format_number
+from splitbrain.history import History
+from splitbrain.history.servers import KILLED_TO_LIFT, Overrun
+from splitbrain.history.upgrades import find_upgrades
+from splitbrain.plan.plan import Service
 from splitbrain.reports.story.calls import ClientCall, label_call
 from splitbrain.reports.story.examples import AnomalyExample, choose_example, find_missed_writes
 from splitbrain.reports.story.explanation import FindDeviations, explain_example
@@ -50,6 +47,9 @@ from splitbrain.reports.story.structure import AnomalyGroup, Moment, NodeRow, St
 from splitbrain.reports.story.symptoms import regroup
 from splitbrain.reports.strength import list_untested
 from splitbrain.reports.text import SENTENCE_LIMIT, TITLE_LIMIT, sanitize
+from splitbrain.verdicts.anomalies import find_kind, list_anomalies
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.verdict import AnomalyKind
 
 NODES_MAX: Final = 1000
 """A stored plan is not trusted. If it claims more nodes than this, its count is ignored."""

@@ -10,11 +10,11 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from splitbrain.harness.base.words import join_words
-from splitbrain.harness.history import Operations
-from splitbrain.harness.history.op import Version, process_name
-from splitbrain.harness.history.operations import NEVER
-from splitbrain.harness.history.scans import SCANS
+from splitbrain.base.words import join_words
+from splitbrain.history import Operations
+from splitbrain.history.op import Version, process_name
+from splitbrain.history.operations import NEVER
+from splitbrain.history.scans import SCANS
 from splitbrain.reports.rows import read_status
 from splitbrain.reports.story.delivery import describe_operation, describe_revision
 from splitbrain.reports.text import (

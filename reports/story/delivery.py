@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any, Final
 
-from splitbrain.harness.history import shapes
+from splitbrain.history import shapes
 from splitbrain.reports.text import format_name, format_value
 
 PARTS_MAX: Final = 3

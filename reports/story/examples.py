@@ -20,14 +20,14 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import History, Operations
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.operations import NEVER, Interner
-from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind
+from splitbrain.base.deadline import checkpoint
+from splitbrain.history import History, Operations
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.operations import NEVER, Interner
 from splitbrain.reports.rows import find_rows, list_dependencies
 from splitbrain.reports.story.calls import ClientCall, format_call_value, read_call
 from splitbrain.reports.text import SENTENCE_LIMIT, format_name, format_pause, sanitize
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind
 
 ROWS_MAX: Final = 200_000
 CALLS_MAX: Final = 5

@@ -10,15 +10,15 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history import Operations
-from splitbrain.harness.verdicts.deviation import Deviation
-from splitbrain.harness.verdicts.verdict import AnomalyKind
+from splitbrain.base.words import format_count
+from splitbrain.history import Operations
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.story.calls import ClientCall, format_call_value, read_call
 from splitbrain.reports.story.examples import AnomalyExample, describe_delay, sort_calls, written_value
 from splitbrain.reports.story.relations import Relations
 from splitbrain.reports.text import LABEL_LIMIT, format_name, sanitize
+from splitbrain.verdicts.deviation import Deviation
+from splitbrain.verdicts.verdict import AnomalyKind
 
 FindDeviations = Callable[[Any], Sequence[Deviation]]
 """Takes a key. Returns the single deviations that explain all that went wrong on it, the likeliest first."""

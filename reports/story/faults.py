@@ -7,11 +7,11 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.base.words import join_words
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.verdicts.fault_facts import USUAL_VERBS, Verbs
-from splitbrain.harness.verdicts.result import FaultEvidence
+from splitbrain.base.words import join_words
+from splitbrain.history.op import Op
 from splitbrain.reports.text import LABEL_LIMIT, WORD_LIMIT, sanitize
+from splitbrain.verdicts.fault_facts import USUAL_VERBS, Verbs
+from splitbrain.verdicts.result import FaultEvidence
 
 _NUMBER_WORDS: Final = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten")
 

@@ -15,17 +15,17 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import Operations
-from splitbrain.harness.history.operations import Interner
-from splitbrain.harness.verdicts.anomalies import count_findings, describe_count_limit, list_anomalies
-from splitbrain.harness.verdicts.result import Finding, Result
-from splitbrain.harness.verdicts.verdict import NO_OPERATION, AnomalyKind
+from splitbrain.base.deadline import checkpoint
+from splitbrain.history import Operations
+from splitbrain.history.operations import Interner
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.story.calls import ClientCall, read_call
 from splitbrain.reports.story.kinds import with_count
 from splitbrain.reports.story.nodes import fault_at, role_at
 from splitbrain.reports.story.structure import AnomalyGroup, GroupPart, NodeRow
+from splitbrain.verdicts.anomalies import count_findings, describe_count_limit, list_anomalies
+from splitbrain.verdicts.result import Finding, Result
+from splitbrain.verdicts.verdict import NO_OPERATION, AnomalyKind
 
 PARTS_MAX: Final = 20
 DENSITY_BINS: Final = 100

@@ -12,8 +12,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
-from splitbrain.harness.verdicts.anomalies import describe_count_limit, sort_worst_first
-from splitbrain.harness.verdicts.guarantees import (
+from splitbrain.reports.story.structure import GuaranteeRow, RowOutcome
+from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, sanitize
+from splitbrain.verdicts.anomalies import describe_count_limit, sort_worst_first
+from splitbrain.verdicts.guarantees import (
     OBJECTS,
     OF_SESSIONS,
     STRICT,
@@ -22,10 +24,8 @@ from splitbrain.harness.verdicts.guarantees import (
     is_isolation_level,
     level_of,
 )
-from splitbrain.harness.verdicts.result import Gap, Result
-from splitbrain.harness.verdicts.verdict import FAILED, Verdict
-from splitbrain.reports.story.structure import GuaranteeRow, RowOutcome
-from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, sanitize
+from splitbrain.verdicts.result import Gap, Result
+from splitbrain.verdicts.verdict import FAILED, Verdict
 
 _ORDER: Final = {name: position for position, name in enumerate(OBJECTS)}
 

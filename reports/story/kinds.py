@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
-from splitbrain.harness.verdicts.verdict import AnomalyKind
 from splitbrain.reports.story.structure import AnomalyGroup
 from splitbrain.reports.text import TITLE_LIMIT, sanitize
+from splitbrain.verdicts.verdict import AnomalyKind
 
 
 def with_count(

@@ -11,11 +11,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import Anomaly
 from splitbrain.reports.story.build import StorySources
 from splitbrain.reports.story.calls import describe_call, read_call
 from splitbrain.reports.story.faults import backdate_fault_ends, describe_fault_end, describe_fault_start
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.verdict import Anomaly
 
 _ROLE_CHANGES = {"elected": "is elected", "deposed": "steps down"}
 

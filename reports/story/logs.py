@@ -36,10 +36,10 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.base.memory import read_bounded
-from splitbrain.harness.history.op import Op, Version
-from splitbrain.harness.history.profile import INFERRED, list_sightings, read_shard_leaders
+from splitbrain.base.deadline import checkpoint
+from splitbrain.base.memory import read_bounded
+from splitbrain.history.op import Op, Version
+from splitbrain.history.profile import INFERRED, list_sightings, read_shard_leaders
 from splitbrain.reports.story.skew import NO_SKEW, CorrectedTime, NodeClocks
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.text import LABEL_LIMIT, sanitize

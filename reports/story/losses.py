@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from splitbrain.harness.history import Operations
-from splitbrain.harness.history.operations import Interner
-from splitbrain.harness.verdicts.verdict import AnomalyKind
+from splitbrain.history import Operations
+from splitbrain.history.operations import Interner
 from splitbrain.reports.story.calls import ClientCall
 from splitbrain.reports.story.examples import AnomalyExample, read_calls_by_key, sort_calls
+from splitbrain.verdicts.verdict import AnomalyKind
 
 
 def mark_loss(example: AnomalyExample, kind: AnomalyKind) -> AnomalyExample:

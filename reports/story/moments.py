@@ -22,11 +22,10 @@ from typing import Final
 
 import numpy as np
 
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history import Operations
-from splitbrain.harness.history.operations import OK
-from splitbrain.harness.history.upgrades import NEW, OLD
-from splitbrain.harness.verdicts.result import FaultEvidence
+from splitbrain.base.words import format_count
+from splitbrain.history import Operations
+from splitbrain.history.operations import OK
+from splitbrain.history.upgrades import NEW, OLD
 from splitbrain.reports.story.calls import ClientCall, describe_call, format_call_value, read_call
 from splitbrain.reports.story.examples import AnomalyExample, written_value
 from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start
@@ -35,6 +34,7 @@ from splitbrain.reports.story.nodes import fault_at, role_at
 from splitbrain.reports.story.relations import EXPLAINS, POSSIBLE, TOUCHES, Relations, answer_ns, find_followed_leader
 from splitbrain.reports.story.structure import Form, LogLine, Moment, NodeRow, RoleSpan
 from splitbrain.reports.text import format_pause
+from splitbrain.verdicts.result import FaultEvidence
 
 LINES_MAX: Final = 7
 DELETION_WEIGHT: Final = 90

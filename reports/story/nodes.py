@@ -16,12 +16,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.history.upgrades import UPGRADE, NodeUpgrade
-from splitbrain.harness.verdicts.result import FaultEvidence
+from splitbrain.history.upgrades import UPGRADE, NodeUpgrade
 from splitbrain.reports.story.faults import find_sides
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.structure import LogMark, NodeFault, NodeRow, RoleSpan, State, VersionSpan
 from splitbrain.reports.text import NAME_LIMIT, WORD_LIMIT, sanitize
+from splitbrain.verdicts.result import FaultEvidence
 
 _STATE_AFTER: Final[dict[str, State]] = {
     "elected": "leader",

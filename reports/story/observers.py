@@ -15,10 +15,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
-from splitbrain.harness.base.deadline import with_checkpoints
-from splitbrain.harness.history import Operations
-from splitbrain.harness.history.functions import WRITES
-from splitbrain.harness.history.operations import OK
+from splitbrain.base.deadline import with_checkpoints
+from splitbrain.history import Operations
+from splitbrain.history.functions import WRITES
+from splitbrain.history.operations import OK
 from splitbrain.reports.rows import find_forcing_readers, find_rows, list_dependencies
 from splitbrain.reports.story.calls import ClientCall, normalize_steps, read_call
 from splitbrain.reports.story.examples import (

@@ -23,10 +23,10 @@ import msgspec
 from rich.cells import cell_len
 from rich.text import Text
 
-from splitbrain.harness.verdicts.fault_facts import Family
 from splitbrain.reports.story.structure import NodeFault, NodeRow, Story, StoryOperation
 from splitbrain.reports.summary import Glyph
 from splitbrain.reports.text import format_pause
+from splitbrain.verdicts.fault_facts import Family
 
 NAME_WIDTH_MAX: Final = 12
 SERVICE_WIDTH_MAX: Final = 16

@@ -7,13 +7,13 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.result import FaultEvidence
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.base.words import format_count
+from splitbrain.history import History
 from splitbrain.reports.story.calls import ClientCall, read_call
 from splitbrain.reports.story.examples import ROWS_MAX, AnomalyExample, sort_calls
 from splitbrain.reports.text import SENTENCE_LIMIT, sanitize
+from splitbrain.verdicts.result import FaultEvidence
+from splitbrain.verdicts.verdict import Anomaly
 
 
 def find_slow_recoveries(

@@ -43,12 +43,12 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
-from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.story.calls import ClientCall
 from splitbrain.reports.story.examples import AnomalyExample
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.nodes import role_at
 from splitbrain.reports.story.structure import NodeRow
+from splitbrain.verdicts.result import FaultEvidence
 
 NOTICE_NS: Final = 500_000_000
 """A fault that ended at most this long before a leadership did may still have ended it."""

@@ -11,10 +11,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from splitbrain.harness.history import History
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.functions import may_write
-from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.history import History
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.functions import may_write
+from splitbrain.history.op import NEMESIS, Op
 from splitbrain.reports.story.examples import AnomalyExample
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.relations import answer_ns

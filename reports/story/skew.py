@@ -22,10 +22,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import History
-from splitbrain.harness.history.clock_readings import ClockReadings, list_clock_readings
-from splitbrain.harness.history.faults import FaultWindow, fault_windows
+from splitbrain.base.deadline import checkpoint
+from splitbrain.history import History
+from splitbrain.history.clock_readings import ClockReadings, list_clock_readings
+from splitbrain.history.faults import FaultWindow, fault_windows
 
 MILLISECOND_NS: Final = 1_000_000
 TOLERANCE_NS: Final = 10 * MILLISECOND_NS

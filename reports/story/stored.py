@@ -9,15 +9,13 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.history import History
-from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.history.servers import FILE as SERVERS_FILE
-from splitbrain.harness.history.servers import parse_servers
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.verdicts.anomalies import list_anomalies
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.history import History
+from splitbrain.history.reader import read_history
+from splitbrain.history.servers import FILE as SERVERS_FILE
+from splitbrain.history.servers import parse_servers
+from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.reports.story.build import StorySources
 from splitbrain.reports.story.logs import (
     COMMON_EVENTS,
@@ -31,6 +29,8 @@ from splitbrain.reports.story.logs import (
 )
 from splitbrain.reports.story.shards import backdate_takeovers
 from splitbrain.reports.story.skew import NO_SKEW, NodeClocks, read_node_clocks
+from splitbrain.verdicts.anomalies import list_anomalies
+from splitbrain.verdicts.result import Result
 
 EXPERIMENTS_FILE: Final = "tried.json"
 

@@ -17,8 +17,8 @@ from typing import Any, Literal
 
 import msgspec
 
-from splitbrain.harness.verdicts.fault_facts import Family
 from splitbrain.reports.text import format_json
+from splitbrain.verdicts.fault_facts import Family
 
 Form = Literal["fault", "lifted", "election", "step-down", "deletion", "snapshot", "restart", "upgrade", "operation"]
 RowOutcome = Literal["valid", "violation", "inconclusive", "untested"]

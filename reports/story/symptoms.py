@@ -10,11 +10,8 @@ from string import Template
 
 from msgspec.structs import replace
 
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import Operations
-from splitbrain.harness.verdicts.anomalies import list_anomalies, list_symptoms, merge_symptoms
-from splitbrain.harness.verdicts.result import Finding, Result
-from splitbrain.harness.verdicts.verdict import Anomaly, Symptom, SymptomCase
+from splitbrain.base.deadline import checkpoint
+from splitbrain.history import Operations
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.story.calls import ClientCall, format_call_value, read_call
 from splitbrain.reports.story.examples import AnomalyExample, describe_delay, example_from_anomaly, sort_calls
@@ -22,6 +19,9 @@ from splitbrain.reports.story.groups import with_parts
 from splitbrain.reports.story.kinds import with_count
 from splitbrain.reports.story.structure import AnomalyGroup, NodeRow
 from splitbrain.reports.text import SENTENCE_LIMIT, format_key, format_name, sanitize
+from splitbrain.verdicts.anomalies import list_anomalies, list_symptoms, merge_symptoms
+from splitbrain.verdicts.result import Finding, Result
+from splitbrain.verdicts.verdict import Anomaly, Symptom, SymptomCase
 
 
 def regroup(

@@ -1,7 +1,7 @@
 """Provides the rich console of all reports. It never interprets data as markup or as an escape sequence.
 
 Rich emits its own escape sequences for styles, so its output cannot be escaped afterwards like all other output
-(`harness.base.output`). This console escapes the text before it is styled.
+(`splitbrain.base.output`). This console escapes the text before it is styled.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any, TextIO
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 
-from splitbrain.harness.base.output import Output, escape_multiline
+from splitbrain.base.output import Output, escape_multiline
 
 
 class EscapingConsole(Console):

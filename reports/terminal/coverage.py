@@ -5,7 +5,7 @@
 
 A gap is a possible combination of role and phase that no fault hit. A role that was never hit is listed without phases.
 
-`harness.history.circumstances` defines the roles and phases.
+`splitbrain.history.circumstances` defines the roles and phases.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-from splitbrain.harness.base.words import format_number
-from splitbrain.harness.history.circumstances import PHASES
-from splitbrain.harness.verdicts.result import FaultEvidence, FaultHits, Result
+from splitbrain.base.words import format_number
+from splitbrain.history.circumstances import PHASES
 from splitbrain.reports.text import LABEL_LIMIT, WORD_LIMIT, sanitize
+from splitbrain.verdicts.result import FaultEvidence, FaultHits, Result
 
 KINDS_MAX: Final = 40
 FIGURES: Final = ("first success", "recovery", "longest outage", "dip")

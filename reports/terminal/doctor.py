@@ -16,7 +16,7 @@ from splitbrain.reports.text import NAME_LIMIT, PARAGRAPH_LIMIT, sanitize, to_as
 
 if TYPE_CHECKING:
     from splitbrain.harness.environments.doctor import Diagnosis
-    from splitbrain.harness.verdicts.verdict import Answer
+    from splitbrain.verdicts.verdict import Answer
 
 WIDEST: Final = 100
 LABEL_MAX: Final = 24

@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.base import plugin_files
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.verdicts.hunt import HuntFinding, HuntReport, name_anomalies
+from splitbrain.base import plugin_files
+from splitbrain.base.words import format_count
 from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.terminal.report import WIDEST
 from splitbrain.reports.text import sanitize
+from splitbrain.verdicts.hunt import HuntFinding, HuntReport, name_anomalies
 
 NARROWEST: Final = 40
 LABEL_WIDTH: Final = 10

@@ -27,12 +27,12 @@ from rich.spinner import Spinner
 from rich.table import Table
 from rich.text import Text
 
-from splitbrain.harness.base import output
-from splitbrain.harness.base.system_files import short_name
-from splitbrain.harness.base.words import format_count, format_number
-from splitbrain.harness.history.op import NEMESIS, Op, process_name
-from splitbrain.harness.history.upgrades import UPGRADE
-from splitbrain.harness.plan import Plan
+from splitbrain.base import output
+from splitbrain.base.system_files import short_name
+from splitbrain.base.words import format_count, format_number
+from splitbrain.history.op import NEMESIS, Op, process_name
+from splitbrain.history.upgrades import UPGRADE
+from splitbrain.plan import Plan
 from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.text import (
     LABEL_LIMIT,

@@ -26,15 +26,11 @@ from rich.cells import cell_len, set_cell_size
 from rich.console import Console
 from rich.text import Text
 
+from splitbrain.base.plugin_files import add_to_command
 from splitbrain.harness.archive.store import Run, default_store
-from splitbrain.harness.base.plugin_files import add_to_command
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.fail_over import find_fail_over
-from splitbrain.harness.interfaces.upgrades import parse_version
-from splitbrain.harness.verdicts.anomalies import list_anomalies, sort_worst_first
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.states import find_weakest_broken
-from splitbrain.harness.verdicts.verdict import Verdict, flatten_verdicts
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.fail_over import find_fail_over
+from splitbrain.interfaces.upgrades import parse_version
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.nodes import describe_versions
 from splitbrain.reports.story.picture import ASCII, UNICODE, draw_run, draw_story
@@ -64,6 +60,10 @@ from splitbrain.reports.text import (
     sanitize,
     to_ascii,
 )
+from splitbrain.verdicts.anomalies import list_anomalies, sort_worst_first
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.states import find_weakest_broken
+from splitbrain.verdicts.verdict import Verdict, flatten_verdicts
 
 WIDEST: Final = 100
 """Wider lines are hard to read."""

@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from splitbrain.harness.verdicts.verdict import Verdict
 from splitbrain.reports.text import sanitize
+from splitbrain.verdicts.verdict import Verdict
 
 LINES_MAX: Final = 12
 _NAME_MAX: Final = 28

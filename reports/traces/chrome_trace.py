@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.op import NEMESIS, Op
 from splitbrain.reports.traces import full_trace
 
 if TYPE_CHECKING:

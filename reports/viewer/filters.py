@@ -14,8 +14,8 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.history.op import process_name
+from splitbrain.base.errors import UsageError
+from splitbrain.history.op import process_name
 from splitbrain.reports.summary import format_fault_name
 from splitbrain.reports.text import format_name
 from splitbrain.reports.viewer.loaded import LoadedRun

@@ -15,9 +15,9 @@ from textual.screen import ModalScreen, Screen
 from textual.widget import Widget
 from textual.widgets import Static
 
-from splitbrain.harness.base import output
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.words import format_number
+from splitbrain.base import output
+from splitbrain.base.errors import UsageError
+from splitbrain.base.words import format_number
 from splitbrain.reports.text import PARAGRAPH_LIMIT, sanitize
 from splitbrain.reports.viewer.tabs import Tab, format_details
 

@@ -8,15 +8,15 @@ from typing import NamedTuple
 
 import numpy as np
 
-from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import pair
-from splitbrain.harness.verdicts.anomalies import list_anomalies
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.history import History
+from splitbrain.history.operations import pair
 from splitbrain.reports.html.operations import encode_errors, format_values, measure_times
 from splitbrain.reports.html.timeline_data import MarkedAnomaly, list_examples, list_further_anomalies
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.logs import TimedLogLine
+from splitbrain.verdicts.anomalies import list_anomalies
+from splitbrain.verdicts.result import Result
 
 
 class LoadedAnomaly(NamedTuple):

@@ -12,11 +12,10 @@ from numpy.typing import NDArray
 from rich.cells import set_cell_size
 from rich.text import Text
 
+from splitbrain.base import plugin_files
+from splitbrain.base.words import format_count, format_number
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.triage import STATES, Triage
-from splitbrain.harness.base import plugin_files
-from splitbrain.harness.base.words import format_count, format_number
-from splitbrain.harness.verdicts.anomalies import sort_worst_first
 from splitbrain.reports.html.index_page import format_night
 from splitbrain.reports.html.page import list_settings
 from splitbrain.reports.story.calls import ClientCall, describe_call, label_call, read_call
@@ -27,6 +26,7 @@ from splitbrain.reports.summary import ROW_GLYPHS, format_fault_name, summarize_
 from splitbrain.reports.text import format_duration, format_json, format_name, sanitize
 from splitbrain.reports.viewer.filters import OUTCOMES, match_line, parse_filter, select_operations
 from splitbrain.reports.viewer.loaded import LoadedRun
+from splitbrain.verdicts.anomalies import sort_worst_first
 
 BAD: Final = "bold red"
 NEAR_LINES: Final = 4

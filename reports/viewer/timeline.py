@@ -10,9 +10,9 @@ from numpy.typing import NDArray
 from rich.cells import set_cell_size
 from rich.text import Text
 
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history.op import process_name
-from splitbrain.harness.history.operations import FAIL, INFO, OK
+from splitbrain.base.words import format_count
+from splitbrain.history.op import process_name
+from splitbrain.history.operations import FAIL, INFO, OK
 from splitbrain.reports.story.picture import NAME_PADDING, Axis, draw_window
 from splitbrain.reports.text import format_moment, sanitize
 from splitbrain.reports.viewer.loaded import LoadedRun

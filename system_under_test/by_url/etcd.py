@@ -16,7 +16,6 @@ from typing import Any
 from urllib3 import HTTPConnectionPool
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.interfaces.system import STATUS_S
 from splitbrain.harness.products.client_urls import CALL_S, UrlClients
 from splitbrain.harness.products.url_tls import (
     CA_FILE,
@@ -26,6 +25,7 @@ from splitbrain.harness.products.url_tls import (
     TlsParameter,
     make_client_context,
 )
+from splitbrain.interfaces.system import STATUS_S
 from splitbrain.system_under_test.etcd import READ, EtcdStore, ask, encode_range, read_status
 from splitbrain.system_under_test.etcd_watch import WatchableEtcd
 

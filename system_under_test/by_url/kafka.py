@@ -13,7 +13,6 @@ from confluent_kafka.admin import AdminClient
 from msgspec.structs import replace
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_urls import CALL_S, UrlClients
 from splitbrain.harness.products.url_tls import (
     CA_FILE,
@@ -24,6 +23,7 @@ from splitbrain.harness.products.url_tls import (
     TlsMode,
     TlsParameter,
 )
+from splitbrain.plan import Plan
 from splitbrain.system_under_test.kafka import OPTIONS, Kafka
 from splitbrain.system_under_test.kafka_client import connection_settings, create_topics
 

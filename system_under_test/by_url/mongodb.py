@@ -17,8 +17,6 @@ from pymongo.errors import CollectionInvalid
 from pymongo.write_concern import WriteConcern
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.interfaces.system import STATUS_S
-from splitbrain.harness.plan import Setting
 from splitbrain.harness.products.client_urls import CALL_S, ClientUrl, UrlClients
 from splitbrain.harness.products.sql import READ_OPTION
 from splitbrain.harness.products.url_tls import (
@@ -30,6 +28,8 @@ from splitbrain.harness.products.url_tls import (
     TlsMode,
     TlsParameter,
 )
+from splitbrain.interfaces.system import STATUS_S
+from splitbrain.plan import Setting
 from splitbrain.system_under_test.mongodb import CAUSAL_SESSIONS, READ_CONCERN, WRITE_CONCERN, Mongodb
 from splitbrain.system_under_test.mongodb_client import DATABASE, MongodbStore
 

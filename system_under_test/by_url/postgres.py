@@ -8,10 +8,10 @@ from typing import Any
 
 from psycopg import pq
 
+from splitbrain.base.errors import PlanError
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.products.url_tls import ANY_MODE, CA_FILE, ENCRYPTED, VERIFIED, TlsMode, TlsParameter
+from splitbrain.interfaces.protocols import Cluster
 from splitbrain.system_under_test.by_url.sql import SqlByUrl
 from splitbrain.system_under_test.postgres import PostgresClients
 

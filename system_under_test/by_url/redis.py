@@ -13,11 +13,8 @@ from typing import Any
 
 import redis
 
+from splitbrain.base.errors import PlanError
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.interfaces.product_protocol import Address
-from splitbrain.harness.interfaces.system import STATUS_S
-from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.client_urls import CALL_S, ClientUrl, UrlClients
 from splitbrain.harness.products.url_tls import (
     CA_FILE,
@@ -28,6 +25,9 @@ from splitbrain.harness.products.url_tls import (
     TlsMode,
     TlsParameter,
 )
+from splitbrain.interfaces.product_protocol import Address
+from splitbrain.interfaces.system import STATUS_S
+from splitbrain.plan import Plan, Setting
 from splitbrain.system_under_test.redis import Redis, RedisStore, dial, find_error_code
 
 REDIRECTIONS_MAX = 5

@@ -10,9 +10,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.interfaces.system import STATUS_S
 from splitbrain.harness.products.client_urls import CALL_S, UrlClients
 from splitbrain.harness.products.sql import ISOLATION_OPTION, READ_OPTION
+from splitbrain.interfaces.system import STATUS_S
 
 TABLE_NAME = re.compile(r"\bsplitbrain\b")
 

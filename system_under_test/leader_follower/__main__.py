@@ -16,9 +16,9 @@ import os
 import sys
 from pathlib import Path
 
-from splitbrain.harness.base.clock import monotonic_ns, wall_ns
+from splitbrain.base.clock import monotonic_ns, wall_ns
 from splitbrain.harness.environments.disk import RealDisk
-from splitbrain.harness.randomness.streams import Random, Streams
+from splitbrain.randomness.streams import Random, Streams
 
 from .configuration import CHOICES, Configuration
 from .server.server import serve

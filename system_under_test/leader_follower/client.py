@@ -41,8 +41,8 @@ from typing import Any
 
 from msgspec import structs
 
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Cluster
 
 from .connection import ClientConnection, ConnectionLost, Unreachable
 from .core.commands import ARGUMENTS
@@ -63,7 +63,7 @@ RETURNS_VALUE = ("read", "increment", "txn", "dequeue", "acquire", "open")
 
 
 class StoreClient:
-    """Implements `harness.interfaces.protocols.Client`."""
+    """Implements `splitbrain.interfaces.protocols.Client`."""
 
     def __init__(self, cluster: Cluster, home: str, options: Mapping[str, Any]) -> None:
         self._cluster = cluster

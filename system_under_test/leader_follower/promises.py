@@ -22,9 +22,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from splitbrain.harness.plan import Setting
-from splitbrain.harness.promises.table import Break, PromiseTable
-from splitbrain.harness.promises.table import Configuration as Options
+from splitbrain.plan import Setting
+from splitbrain.promises.table import Break, PromiseTable
+from splitbrain.promises.table import Configuration as Options
 
 from .configuration import Configuration
 

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import sys
 from collections.abc import Awaitable, Mapping, Sequence
+from importlib import import_module
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
-from splitbrain import harness
-from splitbrain.harness.base.errors import SetupError
-from splitbrain.harness.history.circumstances import CATCHING_UP_MS, ClusterStatus
-from splitbrain.harness.interfaces.conditions import when_option
-from splitbrain.harness.interfaces.protocols import Client, Cluster, Machine, Option
+from splitbrain.base.errors import SetupError
 from splitbrain.harness.products import LARGE_VALUE, Lifecycle, Members, Node, Recipe, Start, Status, System
+from splitbrain.history.circumstances import CATCHING_UP_MS, ClusterStatus
+from splitbrain.interfaces.conditions import when_option
+from splitbrain.interfaces.protocols import Client, Cluster, Machine, Option
 
 from .client import StoreClient
 from .configuration import CHOICES, Configuration
@@ -28,18 +29,19 @@ CHANGE_TIMEOUT_S = 5.0
 POLL_S = 0.05
 DATA_FOLDER = "/var/lib/splitbrain"
 PORTS = {"client": 7000}
-HARNESS_FILES = (
-    "__init__.py",
-    "base/__init__.py",
-    "base/clock.py",
-    "base/errors.py",
-    "environments/__init__.py",
-    "environments/disk.py",
-    "randomness/__init__.py",
-    "randomness/moments.py",
-    "randomness/streams.py",
+IMPORTED_MODULES = (
+    "base",
+    "base.clock",
+    "base.errors",
+    "harness",
+    "harness.environments",
+    "harness.environments.disk",
+    "randomness",
+    "randomness.moments",
+    "randomness.streams",
+    "system_under_test",
 )
-"""The harness' modules that the server's `__main__` needs. They import nothing but the standard library."""
+"""The modules of splitbrain that the server's `__main__` needs. They import nothing but the standard library."""
 CLIENT_FILES = ("admin.py", "client.py", "connection.py", "system.py", "promises.py")
 """The modules of this package that are not copied to the nodes."""
 
@@ -230,16 +232,14 @@ class LeaderFollower(System):
     def files(self) -> Mapping[str, bytes | Path]:
         """Return the files that a node needs, by their path on the node."""
         folder = Path(__file__).parent
-        harness_folder = Path(str(harness.__file__)).parent
-        files: dict[str, bytes | Path] = {
-            "splitbrain/__init__.py": b"",
-            "splitbrain/system_under_test/__init__.py": folder.parent / "__init__.py",
-        }
+        files: dict[str, bytes | Path] = {"splitbrain/__init__.py": b""}
         for path in sorted(folder.rglob("*.py")):
             if path.name not in CLIENT_FILES:
                 files[f"splitbrain/system_under_test/leader_follower/{path.relative_to(folder)}"] = path
-        for name in HARNESS_FILES:
-            files[f"splitbrain/harness/{name}"] = harness_folder / name
+        for name in IMPORTED_MODULES:
+            source = Path(inspect.getfile(import_module(f"splitbrain.{name}")))
+            ending = "/__init__.py" if source.name == "__init__.py" else ".py"
+            files[f"splitbrain/{name.replace('.', '/')}{ending}"] = source
         return files
 
 

@@ -4,5 +4,5 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 """The top of the project."""
-PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
+PACKAGES = ("splitbrain", "harness", "system_under_test", "checkers", "workloads", "reports")
 """The source directories."""

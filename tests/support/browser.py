@@ -11,8 +11,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing import keep
+from splitbrain.plan import Plan
 from tests.support.made_runs import (
     SECOND,
     Anomaly,

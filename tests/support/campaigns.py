@@ -20,9 +20,9 @@ from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.executors import Workers
 from splitbrain.harness.campaigns.runner import Campaign
 from splitbrain.harness.campaigns.worker import HardLimit
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.execute import scratch_folder
 from splitbrain.harness.runs.observer import Observer
+from splitbrain.plan import Plan
 
 Make = Callable[[Case[Any], Path], CaseResult[Any]]
 

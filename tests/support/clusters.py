@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.interfaces.protocols import Cluster
 
 
 class ClusterAt(Cluster):

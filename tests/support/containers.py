@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.control import Control
-from splitbrain.harness.interfaces.protocols import Net, Processes
+from splitbrain.interfaces.protocols import Net, Processes
 
 T = TypeVar("T")
 NODES = ("n1", "n2", "n3")

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any
 
-from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.products import Members, Node, Recipe, Start, System
+from splitbrain.interfaces.protocols import Cluster
 
 SERVER = b"""
 import os, pathlib, socketserver, sys

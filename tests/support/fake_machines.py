@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Coroutine
 from typing import Any
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.faults.fault import cancel_repeating_faults
-from splitbrain.harness.interfaces.protocols import Cluster, LinkShape
+from splitbrain.interfaces.protocols import Cluster, LinkShape
 
 NODES = ("n1", "n2", "n3")
 CALM_TRIP_MS = 0.1

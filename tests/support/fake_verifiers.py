@@ -1,13 +1,13 @@
 """A checker whose verifier does what a test wants."""
 
+from splitbrain.base.deadline import checkpoint
+from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.history import Header, History
 from splitbrain.harness.judging.verifying import verify_certificates
-from splitbrain.harness.verdicts.result import Counts, Result
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import Header, History
+from splitbrain.verdicts.result import Counts, Result
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 EMPTY_HISTORY = History(Header(), ())
 

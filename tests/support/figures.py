@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.history.faults import FaultWindow, fault_windows
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import answers_by_guarantee
+from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.op import Op
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.verdict import answers_by_guarantee
 
 if TYPE_CHECKING:
-    from splitbrain.harness.history import History
+    from splitbrain.history import History
 
 SETTLED_S: Final = 1.0
 """Long enough for TCP to notice that a partition is over."""

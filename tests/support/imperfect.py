@@ -1,8 +1,8 @@
 """Runs a generator against a system whose operations also fail and time out."""
 
-from splitbrain.harness.generator import Generator
-from splitbrain.harness.generator.simulate import LATENCY_NS, simulate
-from splitbrain.harness.history.op import Op
+from splitbrain.generator import Generator
+from splitbrain.generator.simulate import LATENCY_NS, simulate
+from splitbrain.history.op import Op
 
 
 def imperfect(generator: Generator, concurrency: int = 2, seed: int = 0) -> list[Op]:

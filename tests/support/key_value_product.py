@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any
 
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.products import KeyValue
+from splitbrain.history.op import Op
 from tests.support import idle_time
 from tests.support.clusters import ClusterAt
 

@@ -1,7 +1,7 @@
 """`splitbrain cleanup --on local` as a function."""
 
 from splitbrain.harness.environments.cleaning import clean_local
-from splitbrain.harness.interfaces.environment_kind import CleanupRequest
+from splitbrain.interfaces.environment_kind import CleanupRequest
 
 
 def remove_leftovers(run_id: str | None = None, *, everything: bool = False) -> list[str]:

@@ -6,7 +6,7 @@ import contextlib
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.randomness.streams import Streams
 
 PORT = 9000
 NO_DRIFT = World(drift_ppm=0)

@@ -11,8 +11,8 @@ import msgspec
 import pytest
 
 from splitbrain.harness.cli import main
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import NEMESIS, Op
 
 
 def build_registers(keys: int, broken: Collection[int] = ()) -> History:

@@ -1,7 +1,7 @@
 """A builder of small sequential histories."""
 
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import NEMESIS, Op
 
 MS = 1_000_000
 

@@ -12,15 +12,15 @@ from typing import Any
 import msgspec
 
 from splitbrain.checkers.core.verdict_facts import with_facts
-from splitbrain.checkers.health.availability import Availability
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.verdicts.result import Counts, FaultEvidence, Result
-from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Outcome, Verdict
+from splitbrain.harness.health.availability import Availability
+from splitbrain.history import Header, History
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.plan import Plan
+from splitbrain.verdicts.result import Counts, FaultEvidence, Result
+from splitbrain.verdicts.verdict import Anomaly, Answer, Outcome, Verdict
 
 MS = 1_000_000
 SECOND = 1_000_000_000

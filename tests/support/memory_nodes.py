@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
-from splitbrain.harness.base.errors import RemoteError
+from splitbrain.base.errors import RemoteError
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import SHOW_ADDRESSES
 from splitbrain.harness.environments.docker.node_image import CHAIN, CONNECT, HEARD_FOLDER, TELL_LINKS

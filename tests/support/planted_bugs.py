@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.bugs import SETTINGS
 
 

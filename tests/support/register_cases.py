@@ -6,8 +6,8 @@ from collections.abc import Generator, Iterator
 from typing import Any
 
 from splitbrain.checkers.linearizability.register import RegisterSteps, build_columns
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history import Header, History
+from splitbrain.randomness.streams import Random
 from tests.support.oracle.linearizability import linearizable
 from tests.support.oracle.registers import interleaved, random_events, random_shape
 

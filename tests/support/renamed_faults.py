@@ -10,17 +10,17 @@ import msgspec
 import pytest
 
 from splitbrain import execute, resolve
+from splitbrain.base import plugin_files
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import plugin_files
 from splitbrain.harness.publishing.stories import load_stored
-from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve_stored
-from splitbrain.harness.verdicts.fault_facts import FAULTS_FILE
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.randomness.streams import Streams
 from splitbrain.reports.story import build_story
 from splitbrain.reports.story.listing import list_run
 from splitbrain.reports.strength import list_untested
+from splitbrain.verdicts.fault_facts import FAULTS_FILE
+from splitbrain.verdicts.result import Result
 
 WEAK_STORE = {"nodes": 3, "seed": 2, "rate": 40.0, "time_limit_s": 3.0, "options": {"replication": "async"}}
 """A short run in which a fail-over may lose writes, so that some faults lead to a story."""
@@ -32,7 +32,7 @@ def register_again(name: str, second_name: str, folder: Path, monkeypatch: pytes
     """Register a fault under a second name too, with the same random draws."""
     file = folder / "renamed.py"
     file.write_text(
-        f"from splitbrain.harness.base import registry\nFAULTS = {{{second_name!r}: registry.load('faults', {name!r})}}"
+        f"from splitbrain.base import registry\nFAULTS = {{{second_name!r}: registry.load('faults', {name!r})}}"
     )
     monkeypatch.setenv(plugin_files.VARIABLE, str(file))
     open_stream = Streams.stream

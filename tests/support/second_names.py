@@ -12,7 +12,7 @@ from splitbrain import AnomalyKind, Budget, CheckerInfo, History, Verdict
 from splitbrain.checkers.core.compose import check_here
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.symptoms import with_symptoms
-from splitbrain.harness.verdicts.verdict import Symptom
+from splitbrain.verdicts.verdict import Symptom
 
 PREFIX = "second~"
 

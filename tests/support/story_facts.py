@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.history.files import read_content
+from splitbrain.history.files import read_content
 
 Json = dict[str, Any]
 

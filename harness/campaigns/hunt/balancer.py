@@ -19,7 +19,7 @@ from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping
 from typing import Final, TypeVar
 
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.randomness.streams import Random
 
 Alternative = TypeVar("Alternative", bound=Hashable)
 HALF: Final = 0.5

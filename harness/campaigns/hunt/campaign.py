@@ -23,11 +23,11 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
+from splitbrain.base import clock
+from splitbrain.base.system_files import short_name
+from splitbrain.base.words import format_count
 from splitbrain.harness.archive.record import DECIDED, Record
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import clock
-from splitbrain.harness.base.system_files import short_name
-from splitbrain.harness.base.words import format_count
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.headroom import JobRange
@@ -48,11 +48,12 @@ from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import INCONCLUSIVE_CODE, CampaignResult, RunTally
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import Fields
 from splitbrain.harness.publishing.records import read_story
 from splitbrain.harness.runs.promises import uses_data_folder
-from splitbrain.harness.verdicts.hunt import (
+from splitbrain.plan import Plan
+from splitbrain.plan.plan import Fields
+from splitbrain.reports.html.hunt_page import render_hunt
+from splitbrain.verdicts.hunt import (
     NOT_RECOVERED,
     Column,
     HuntCell,
@@ -63,8 +64,7 @@ from splitbrain.harness.verdicts.hunt import (
     HuntValue,
     RowGroup,
 )
-from splitbrain.harness.verdicts.verdict import FAILED, are_enough_decided
-from splitbrain.reports.html.hunt_page import render_hunt
+from splitbrain.verdicts.verdict import FAILED, are_enough_decided
 
 DEFAULT_LIMIT_S: Final = 300.0
 OWN_SERVER_JOBS: Final = 2

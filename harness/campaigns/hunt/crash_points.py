@@ -18,9 +18,9 @@ from itertools import product
 from typing import Final, Literal, NamedTuple
 
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.plan.script import CREATE, SERVING, START, THERE, FileOperation, PlannedFault, Trigger
-from splitbrain.harness.verdicts.fault_facts import name_fault
-from splitbrain.harness.verdicts.hunt import Column
+from splitbrain.plan.script import CREATE, SERVING, START, THERE, FileOperation, PlannedFault, Trigger
+from splitbrain.verdicts.fault_facts import name_fault
+from splitbrain.verdicts.hunt import Column
 
 KNOWN_MAX: Final = 500
 """The most crash points to remember."""

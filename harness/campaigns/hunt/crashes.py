@@ -30,11 +30,11 @@ from splitbrain.harness.campaigns.hunt.crash_points import (
 from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.episodes import find_episode
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import CATCH_UP, CREATE, PHASES, SERVING, START, THERE, PlannedFault
-from splitbrain.harness.randomness.streams import Random
-from splitbrain.harness.verdicts.hunt import Column
+from splitbrain.interfaces.protocols import CRASH_POINTS
+from splitbrain.plan import Plan
+from splitbrain.plan.script import CATCH_UP, CREATE, PHASES, SERVING, START, THERE, PlannedFault
+from splitbrain.randomness.streams import Random
+from splitbrain.verdicts.hunt import Column
 
 FIRST_CRASH_ROUND: Final = 2
 CRASH_EVERY: Final = 2

@@ -18,21 +18,21 @@ from collections.abc import Collection, Hashable, Sequence
 from functools import cache
 from typing import Final
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.words import join_words
+from splitbrain.base import registry
+from splitbrain.base.words import join_words
 from splitbrain.harness.campaigns.hunt.balancer import Picks
 from splitbrain.harness.campaigns.hunt.settings import find_plan_option
 from splitbrain.harness.campaigns.hunt.setups import is_race
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
 from splitbrain.harness.faults.disk import nodes_to_damage
 from splitbrain.harness.faults.schedule.episodes import EPISODES, MINOR, find_episode, list_feasible
-from splitbrain.harness.interfaces.protocols import CLIENTS, TRACER, Tunable
-from splitbrain.harness.plan.script import CATCH_UP, PlannedFault
-from splitbrain.harness.randomness.streams import Random
 from splitbrain.harness.runs.default_faults import FIRST_EPISODES, drop_unasked_kills
 from splitbrain.harness.runs.promises import find_judged, find_promised, may_kill_all
 from splitbrain.harness.runs.resolve import Test
-from splitbrain.harness.verdicts.fault_facts import name_fault
+from splitbrain.interfaces.protocols import CLIENTS, TRACER, Tunable
+from splitbrain.plan.script import CATCH_UP, PlannedFault
+from splitbrain.randomness.streams import Random
+from splitbrain.verdicts.fault_facts import name_fault
 
 NO_FAULTS: Final = "no faults"
 PRODUCTIVE: Final = 1.5

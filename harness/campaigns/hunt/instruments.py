@@ -15,20 +15,20 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.checkers.health.exits import find_crash_before, find_excuse
-from splitbrain.checkers.health.log_pattern import LOG_PATTERN
-from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.base.words import join_words
+from splitbrain.base.errors import SplitbrainError
+from splitbrain.base.words import join_words
 from splitbrain.harness.campaigns.cases import WorkerContext
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.history.faults import FaultWindow, fault_windows
-from splitbrain.harness.history.servers import RUNNING, STABILITY
+from splitbrain.harness.health.exits import find_crash_before, find_excuse
+from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.judging.run_facts import read_servers
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import THERE, PlannedFault
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.harness.verdicts.verdict import FAILED
+from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.servers import RUNNING, STABILITY
+from splitbrain.plan import Plan
+from splitbrain.plan.script import THERE, PlannedFault
+from splitbrain.verdicts.verdict import FAILED
 
 TRACER: Final = "strace"
 FAKETIME: Final = "libfaketime"

@@ -9,7 +9,7 @@ import math
 from typing import Final
 
 from splitbrain.harness.faults.schedule.episodes import ELECTION_S_MIN
-from splitbrain.harness.history.profile import Profile
+from splitbrain.history.profile import Profile
 
 FAULTS_PER_ROUND: Final = (3, 4)
 """How many episodes or kinds of faults a round has, in turn, if it is long enough."""

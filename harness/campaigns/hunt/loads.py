@@ -7,7 +7,7 @@ from typing import Final
 
 from splitbrain.harness.campaigns.hunt.balancer import Picks
 from splitbrain.harness.runs.resolve import MAXIMA, Test
-from splitbrain.harness.verdicts.hunt import Column
+from splitbrain.verdicts.hunt import Column
 
 RATES: Final = {1.0: 4.0, 3.0: 3.0, 0.05: 0.8, 10.0: 0.3}
 """The weight of each multiple of the usual rate. Races need a high one; nearly equal logs need a very low one."""

@@ -17,9 +17,9 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final
 
-from splitbrain.harness.history.circumstances import count_hits
-from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.history.circumstances import count_hits
+from splitbrain.history.faults import fault_windows
 
 WORD: Final = re.compile(r"\b[A-Za-z][a-z]+\b")
 """A word of a language. An identifier with digits or with capitals inside may be random."""

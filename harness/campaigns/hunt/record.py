@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import msgspec
 
+from splitbrain.base import clock
 from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import find_versions
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing.records import configuration_of, variant_of
-from splitbrain.harness.verdicts.hunt import HuntReport
-from splitbrain.harness.verdicts.verdict import FAILED, Outcome, are_enough_decided, name_finding
+from splitbrain.plan import Plan
+from splitbrain.verdicts.hunt import HuntReport
+from splitbrain.verdicts.verdict import FAILED, Outcome, are_enough_decided, name_finding
 
 
 def make_hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "") -> Record:

@@ -9,30 +9,30 @@ from typing import ClassVar, Final
 
 import msgspec
 
-from splitbrain.checkers.health.exits import may_stay_down
+from splitbrain.base.words import join_words
 from splitbrain.harness.archive.record import DECIDED
-from splitbrain.harness.base.words import join_words
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError, WorkerContext
 from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck, check_instruments
 from splitbrain.harness.campaigns.hunt.novelty import find_signs
 from splitbrain.harness.campaigns.hunt.states import find_states
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
 from splitbrain.harness.environments.simulation.compare import compare
-from splitbrain.harness.history.faults import FaultWindow, fault_windows
-from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, Op
-from splitbrain.harness.history.profile import Profile, learn_profile
+from splitbrain.harness.health.exits import may_stay_down
 from splitbrain.harness.judging.outcome import decide_rest
 from splitbrain.harness.judging.run_facts import read_servers
 from splitbrain.harness.judging.voided import is_voided
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import FileOperation, PlannedFault
 from splitbrain.harness.products.client_programs import WrongClientError
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault
-from splitbrain.harness.verdicts.hunt import NOT_PROMISED, NOT_RECOVERED, Column
-from splitbrain.harness.verdicts.verdict import FAILED, Anomaly, name_finding
+from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.op import FINAL_READS, INTERRUPTED, Op
+from splitbrain.history.profile import Profile, learn_profile
+from splitbrain.plan import Plan
+from splitbrain.plan.script import FileOperation, PlannedFault
 from splitbrain.reports.story.stored import EXPERIMENTS_FILE, ExperimentResults
+from splitbrain.verdicts.hunt import NOT_PROMISED, NOT_RECOVERED, Column
+from splitbrain.verdicts.verdict import FAILED, Anomaly, name_finding
 
 PROBLEMS_MAX: Final = 10
 """For how many different reasons a hunt keeps a round that proves nothing. A cluster that did not recover is kept

@@ -17,13 +17,13 @@ from typing import Final
 import msgspec
 
 from splitbrain.harness.campaigns.hunt.balancer import Picks
-from splitbrain.harness.interfaces.options import find_option_name, unprefix_options
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS
-from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.choices import ChoicePlaceholder, find_choices, with_values
 from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import Test
-from splitbrain.harness.verdicts.hunt import Column
+from splitbrain.interfaces.options import find_option_name, unprefix_options
+from splitbrain.interfaces.protocols import CRASH_POINTS
+from splitbrain.plan import Plan, Setting
+from splitbrain.verdicts.hunt import Column
 
 Configuration = tuple[tuple[str, Setting], ...]
 """The options that decide what is promised, by the system's own names, each with a value."""

@@ -11,20 +11,20 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.base.words import join_words
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError
+from splitbrain.base.words import join_words
 from splitbrain.harness.campaigns.hunt.balancer import Picks
 from splitbrain.harness.campaigns.hunt.settings import Configuration, PromiseDraws, find_plan_option, label_option
 from splitbrain.harness.faults.schedule.episodes import find_episode
-from splitbrain.harness.interfaces.protocols import Counted
-from splitbrain.harness.interfaces.system import RANGE_READ, SLOW_REQUEST
-from splitbrain.harness.plan import Setting
-from splitbrain.harness.plan.flags import format_flag
-from splitbrain.harness.plan.plan import Fields
 from splitbrain.harness.runs.promises import may_kill_all
 from splitbrain.harness.runs.resolve import Test, resolve
-from splitbrain.harness.verdicts.hunt import Column
+from splitbrain.interfaces.protocols import Counted
+from splitbrain.interfaces.system import RANGE_READ, SLOW_REQUEST
+from splitbrain.plan import Setting
+from splitbrain.plan.flags import format_flag
+from splitbrain.plan.plan import Fields
+from splitbrain.verdicts.hunt import Column
 
 WORKLOADS: Final = {
     "register": 4.0,

@@ -28,19 +28,19 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.checkers.health.evidence import SUCCESSES_MIN
-from splitbrain.harness.base.errors import InfrastructureError, UsageError
+from splitbrain.base.errors import InfrastructureError, UsageError
 from splitbrain.harness.environments.simulation.base_loop import BaseLoop
 from splitbrain.harness.faults.catalogue import find_fault, general_faults
-from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import DISK_EVENTS, SEND, SENT, THERE, PlannedFault, Trigger
-from splitbrain.harness.randomness.streams import Random, Streams
+from splitbrain.harness.health.evidence import SUCCESSES_MIN
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.edits import unit_s, with_faults
-from splitbrain.harness.verdicts.verdict import FAILED
+from splitbrain.interfaces.protocols import Cluster, ObservesNodes
+from splitbrain.plan import Plan
+from splitbrain.plan.script import DISK_EVENTS, SEND, SENT, THERE, PlannedFault, Trigger
+from splitbrain.randomness.streams import Random, Streams
+from splitbrain.verdicts.verdict import FAILED
 
 """The kinds of faults that can be placed at an injection point."""
 UNREACHABLE_COUNT: Final = 1_000_000_000

@@ -10,12 +10,12 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from splitbrain.harness.faults.schedule.episodes import LAG_WRITES
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.interfaces.options import unprefix_options
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import CATCH_UP, PHASES, START, FileOperation, describe_phase
 from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.history.faults import fault_windows
+from splitbrain.interfaces.options import unprefix_options
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.plan.script import CATCH_UP, PHASES, START, FileOperation, describe_phase
 
 LAGGED: Final = "a follower was kept away from many writes"
 SENT_SNAPSHOT: Final = "a follower was seen to get a snapshot"

@@ -15,8 +15,8 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.base.system_files import short_name
+from splitbrain.base.errors import PlanError
+from splitbrain.base.system_files import short_name
 from splitbrain.harness.campaigns.hunt import lengths
 from splitbrain.harness.campaigns.hunt.balancer import Balancer, Picks
 from splitbrain.harness.campaigns.hunt.crashes import KNOWN_FINDING_TURNS, CrashDraws, find_causes, repeat_causes
@@ -37,17 +37,17 @@ from splitbrain.harness.campaigns.hunt.states import ReachedStates
 from splitbrain.harness.faults.blind_spots import BUGS, describe_blind_spots
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
 from splitbrain.harness.faults.schedule.episodes import draw_episodes
-from splitbrain.harness.history.profile import Profile
-from splitbrain.harness.interfaces.options import find_option_name, unprefix_options
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS
-from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.plan.plan import Fields
-from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.products.choices import reopen
-from splitbrain.harness.randomness.streams import Random, Streams
 from splitbrain.harness.runs.promises import may_kill_all
 from splitbrain.harness.runs.resolve import Test, can_stop_early, resolve, select
-from splitbrain.harness.verdicts.hunt import Column
+from splitbrain.history.profile import Profile
+from splitbrain.interfaces.options import find_option_name, unprefix_options
+from splitbrain.interfaces.protocols import CRASH_POINTS
+from splitbrain.plan import Plan, Setting
+from splitbrain.plan.plan import Fields
+from splitbrain.plan.script import PlannedFault
+from splitbrain.randomness.streams import Random, Streams
+from splitbrain.verdicts.hunt import Column
 
 SCHEDULERS: Final = {"fifo": 2.0, "random": 2.0, "pct": 1.0}
 PCT_DEPTHS: Final = (2, 3, 4)

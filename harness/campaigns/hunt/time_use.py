@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Final
 
-from splitbrain.harness.base import clock
-from splitbrain.harness.history.functions import may_write
-from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.base import clock
 from splitbrain.harness.runs.observer import Observer
+from splitbrain.history.functions import may_write
+from splitbrain.history.op import NEMESIS, Op
 
 UNDER_FAULTS: Final = "under faults"
 CHANGING: Final = "injecting and lifting"

@@ -14,9 +14,9 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.base import clock
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.record import Expect, Record, name_faults, name_night
-from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
@@ -27,11 +27,11 @@ from splitbrain.harness.campaigns.tally import (
     RunTally,
     pick_most_urgent,
 )
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.choices import draw_choices
 from splitbrain.harness.publishing.records import configuration_of
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.plan import Plan
+from splitbrain.verdicts.result import Result
 
 SUMMARY_CODES: Final = (SURPRISE_CODE, INCONCLUSIVE_CODE, FAILED_CODE)
 """The exit codes that the summary of a named night recomputes, from the known findings and the earlier nights."""

@@ -29,17 +29,17 @@ from typing import Annotated, Any, Final, get_args
 
 import msgspec
 
+from splitbrain.base.errors import PlanError, UsageError, find_meant
+from splitbrain.base.memory import read_bounded
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness.archive.record import Expect
-from splitbrain.harness.base.errors import PlanError, UsageError, find_meant
-from splitbrain.harness.base.memory import read_bounded
 from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration, find_combination
 from splitbrain.harness.judging.findings import list_installed_kinds
-from splitbrain.harness.plan import Plan, read_plan
-from splitbrain.harness.plan.plan import merge_fields
 from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.plan import Plan, read_plan
+from splitbrain.plan.plan import merge_fields
 
 SEEDS_A_NIGHT: Final = 1000
 """The seeds of two nights are this far apart."""

@@ -12,9 +12,9 @@ from typing import Annotated, Final
 import msgspec
 
 from splitbrain import system_under_test
-from splitbrain.harness.base.errors import UsageError, suggest_name
+from splitbrain.base.errors import UsageError, suggest_name
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
-from splitbrain.harness.plan import Plan
+from splitbrain.plan import Plan
 
 FOLDER: Final = Path(system_under_test.__file__).with_name("anomalies")
 ATTEMPTS: Final = 3

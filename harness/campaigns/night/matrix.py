@@ -7,22 +7,22 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.base import registry
+from splitbrain.base.errors import UsageError
 from splitbrain.harness.archive.record import DECIDED
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
-from splitbrain.harness.interfaces.environment_kind import Environment, find_environment
-from splitbrain.harness.interfaces.options import prefix_clashing
-from splitbrain.harness.interfaces.protocols import Tunable
-from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.judging.suites import judged_guarantees
-from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.promises.cells import Cell, choose_cells
 from splitbrain.harness.runs.resolve import select
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import FAILED, answers_by_guarantee
+from splitbrain.interfaces.environment_kind import Environment, find_environment
+from splitbrain.interfaces.options import prefix_clashing
+from splitbrain.interfaces.protocols import Tunable
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan, Setting
+from splitbrain.promises.cells import Cell, choose_cells
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.verdict import FAILED, answers_by_guarantee
 
 SIMULATED_RUNS: Final = 4
 """Default number of runs per row in the simulation. Real runs are slow, so each row gets one."""

@@ -10,17 +10,17 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from splitbrain.base import shutdown
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.evidence import NightGap
 from splitbrain.harness.archive.marks import read_marks
 from splitbrain.harness.archive.pruning import parse_limit
 from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.archive.triage import Triage, triage
-from splitbrain.harness.base import shutdown
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.campaigns.tally import SURPRISE_CODE, pick_most_urgent
-from splitbrain.harness.interfaces.arguments import add_store
 from splitbrain.harness.publishing import overview, records
+from splitbrain.interfaces.arguments import add_store
 from splitbrain.reports.ci import night as formats
 from splitbrain.reports.html.night_page import render_night
 from splitbrain.reports.night import DETAIL_MAX, NightSummary, describe_place, format_frequency

@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.base.errors import UsageError
 from splitbrain.harness.cli.init import plans
 from splitbrain.harness.cli.init.system_file import write_system
-from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.plan.plan import find_compose_file
+from splitbrain.interfaces.arguments import Parser
+from splitbrain.plan.plan import find_compose_file
 from splitbrain.workloads.starters import LANGUAGES, format_starter
 
 DESCRIPTION: Final = """Write plan.toml, a short test for what is in this folder. In a Compose file,

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import yaml
 
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.base.errors import UsageError
 
 VARIABLE: Final = re.compile(r"\$\$|\$\{(\w+)(?::?-((?:[^{}]|\{[^{}]*\})*)|:?\?[^}]*)?\}|\$(\w+)")
 ONE_OFF: Final = re.compile(r"(?:^|[-_])(?:init|setup|seed|migrat\w+|bootstrap|backup|creator)(?:$|[-_])")

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.base import registry
+from splitbrain.base import registry
 from splitbrain.harness.cli.init.compose_file import (
     ComposeService,
     interpolate,
@@ -20,7 +20,7 @@ from splitbrain.harness.cli.init.compose_file import (
     read_variables,
 )
 from splitbrain.harness.cli.init.databases import DATABASES, Database, Login, find_database
-from splitbrain.harness.plan.plan import find_compose_file
+from splitbrain.plan.plan import find_compose_file
 
 PLAN_FILE: Final = "plan.toml"
 WHOLE_PASSWORD: Final = "$SPLITBRAIN_DB_PASSWORD"  # noqa: S105 - the name of a variable

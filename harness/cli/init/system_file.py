@@ -13,8 +13,8 @@ import shlex
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.base import registry
+from splitbrain.base.errors import UsageError
 from splitbrain.system_under_test import skeleton
 
 METADATA: Final = """[build-system]

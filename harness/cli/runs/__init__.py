@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from importlib import import_module
 from typing import Final
 
-from splitbrain.harness.base.errors import UsageError, suggest_name
+from splitbrain.base.errors import UsageError, suggest_name
 
 COMMANDS: Final = {
     "list": "list the stored runs, newest last (the default)",

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.store import default_store
-from splitbrain.harness.interfaces.arguments import Parser, add_known, add_store
 from splitbrain.harness.publishing import overview, records
+from splitbrain.interfaces.arguments import Parser, add_known, add_store
 
 
 def build_parser() -> Parser:

@@ -6,11 +6,11 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from splitbrain.base.words import format_count
 from splitbrain.harness.archive.marks import KNOWN
 from splitbrain.harness.archive.store import default_store
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.interfaces.arguments import Parser, add_known, add_store
 from splitbrain.harness.publishing import overview
+from splitbrain.interfaces.arguments import Parser, add_known, add_store
 from splitbrain.reports.night import describe_place
 from splitbrain.reports.text import sanitize
 

@@ -6,10 +6,10 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from splitbrain.base.errors import UsageError
+from splitbrain.base.output import escape_line
 from splitbrain.harness.archive.store import Run, default_store, find_runs
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.output import escape_line
-from splitbrain.harness.interfaces.arguments import Parser, add_store
+from splitbrain.interfaces.arguments import Parser, add_store
 
 
 def build_parser() -> Parser:

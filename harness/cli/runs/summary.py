@@ -9,7 +9,7 @@ from splitbrain.harness.archive.marks import KNOWN, read_marks
 from splitbrain.harness.archive.merging import merge_night
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns.night import summary
-from splitbrain.harness.interfaces.arguments import Parser, add_known
+from splitbrain.interfaces.arguments import Parser, add_known
 
 
 def build_parser() -> Parser:

@@ -18,9 +18,9 @@ from typing import Any, Final
 import docker.errors
 from docker import DockerClient
 
+from splitbrain.base.errors import InfrastructureError
+from splitbrain.base.ledger import Change, Ledger
 from splitbrain.harness.archive.store import MISSING_LOG
-from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.base.ledger import Change, Ledger
 from splitbrain.harness.environments.compose import undo
 from splitbrain.harness.environments.compose.exits import LAG_S, ExitWatch
 from splitbrain.harness.environments.docker.access import has_route
@@ -36,11 +36,11 @@ from splitbrain.harness.environments.docker.rules import LinkFaults
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.tunnel import Forwarding, Tunnel, open_tunnel
 from splitbrain.harness.environments.ssh_connection import CompletedCommand
-from splitbrain.harness.history.servers import KILLED, Limit, Overrun, ServerExit
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
-from splitbrain.harness.interfaces.product_protocol import Members, members_at
-from splitbrain.harness.interfaces.protocols import Cluster, Cut, LinkShape, Net, Processes, ProcessState
-from splitbrain.harness.interfaces.system import System
+from splitbrain.history.servers import KILLED, Limit, Overrun, ServerExit
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.interfaces.product_protocol import Members, members_at
+from splitbrain.interfaces.protocols import Cluster, Cut, LinkShape, Net, Processes, ProcessState
+from splitbrain.interfaces.system import System
 
 WAIT_UNTIL_READY: Final = f"until [ -e {HEARD_FOLDER}/../listening ]; do sleep 0.05; done"
 HELPER_START_S: Final = 30
@@ -333,7 +333,7 @@ class HelperNet(IptablesNet):
 
 
 class UserProcesses:
-    """Implements `Processes` and `StopsProcesses` of `harness.interfaces.protocols` on whole containers.
+    """Implements `Processes` and `StopsProcesses` of `splitbrain.interfaces.protocols` on whole containers.
 
     Attributes:
         stopped: The nodes that were killed or stopped, and not started again.

@@ -23,9 +23,9 @@ from typing import Any, BinaryIO, Final
 import yaml
 from docker import DockerClient
 
-from splitbrain.harness.base import redaction
-from splitbrain.harness.base.errors import InfrastructureError, PlanError, UsageError
-from splitbrain.harness.base.ledger import FAULT_KINDS, Ledger, list_leftovers
+from splitbrain.base import redaction
+from splitbrain.base.errors import InfrastructureError, PlanError, UsageError
+from splitbrain.base.ledger import FAULT_KINDS, Ledger, list_leftovers
 from splitbrain.harness.environments.compose.containers import ComposeCluster, HelperNet, UserContainer, UserProcesses
 from splitbrain.harness.environments.compose.services import (
     LABEL,
@@ -40,10 +40,10 @@ from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
 from splitbrain.harness.environments.docker.node_image import CHAIN
-from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import CLIENTS, Cluster, Option, list_capabilities
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan.plan import COMPOSE_FILES, Service, find_compose_file
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.protocols import CLIENTS, Cluster, Option, list_capabilities
+from splitbrain.interfaces.system import System
+from splitbrain.plan.plan import COMPOSE_FILES, Service, find_compose_file
 
 OPTIONS: Final = (
     Option("compose_file", default=COMPOSE_FILES[0], help="compose: the file of the running project"),
@@ -66,7 +66,7 @@ LOCK_POLL_S: Final = 0.1
 
 
 class ComposeEnvironment(Environment):
-    """Also implements `Tunable`, `Counted` and `HasServices` of `harness.interfaces.protocols`."""
+    """Also implements `Tunable`, `Counted` and `HasServices` of `splitbrain.interfaces.protocols`."""
 
     name = "compose"
     faults = frozenset({"net", "processes", CLIENTS}) | list_capabilities(HelperNet, UserProcesses)

@@ -14,9 +14,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.words import join_words
-from splitbrain.harness.plan.plan import Service
+from splitbrain.base.errors import UsageError
+from splitbrain.base.words import join_words
+from splitbrain.plan.plan import Service
 
 LABEL: Final = "com.docker.compose"
 Entry = Mapping[str, Any]

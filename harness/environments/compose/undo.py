@@ -17,9 +17,9 @@ from typing import Any, Final
 import docker.errors
 from docker import DockerClient
 
-from splitbrain.harness.base import clock, commands, output
-from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.base.ledger import FAULT_KINDS, LedgerEntry, undo_leftovers
+from splitbrain.base import clock, commands, output
+from splitbrain.base.errors import InfrastructureError
+from splitbrain.base.ledger import FAULT_KINDS, LedgerEntry, undo_leftovers
 from splitbrain.harness.environments.docker.containers import OWNER_LABEL, RUN_LABEL, run_labels
 from splitbrain.harness.environments.docker.engine import connect, find_engine
 from splitbrain.harness.environments.docker.node_image import CHAIN

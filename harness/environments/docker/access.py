@@ -17,7 +17,7 @@ from typing import Final
 
 from docker import DockerClient
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker import loopback
 from splitbrain.harness.environments.docker.containers import NodeContainer
 from splitbrain.harness.environments.docker.engine import TIMEOUT_S, format_error

@@ -23,9 +23,9 @@ from splitbrain.harness.environments.docker.engine import find_machine
 from splitbrain.harness.environments.docker.host import MINIMAL_ENVIRONMENT, why_no_host_access
 from splitbrain.harness.environments.docker.trials import fails_on_engine
 from splitbrain.harness.environments.docker.volume import why_no_loop_device
-from splitbrain.harness.interfaces.conditions import CLOCK_FAULTS, Condition
-from splitbrain.harness.interfaces.protocols import POWER_OFF, Option
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.conditions import CLOCK_FAULTS, Condition
+from splitbrain.interfaces.protocols import POWER_OFF, Option
+from splitbrain.interfaces.system import System
 
 OPTIONS: Final = (
     Option("control", default="ssh", help="docker: how commands reach the nodes", choices=("ssh", "exec")),

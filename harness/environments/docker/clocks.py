@@ -19,7 +19,7 @@ OFFSET_FILE: Final = f"{TOOLS_FOLDER}/offset"
 
 
 class DockerClocks:
-    """Implements `Clocks` and `DriftsClocks` of `harness.interfaces.protocols`."""
+    """Implements `Clocks` and `DriftsClocks` of `splitbrain.interfaces.protocols`."""
 
     def __init__(self, control: Control) -> None:
         self._control = control
@@ -52,7 +52,7 @@ class DockerClocks:
 
 
 class DockerFaketimeClocks:
-    """Implements `Clocks` and `MayMissPrograms` of `harness.interfaces.protocols`."""
+    """Implements `Clocks` and `MayMissPrograms` of `splitbrain.interfaces.protocols`."""
 
     def __init__(self, control: Control, nodes: Mapping[str, DockerNode]) -> None:
         self._control = control

@@ -10,13 +10,13 @@ from typing import IO
 
 import docker.errors
 
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.archive.store import MISSING_LOG
-from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.kept_log import LOG_BYTES_MAX
 from splitbrain.harness.environments.docker.node import DockerNode
 from splitbrain.harness.environments.supervised import SupervisedCluster
-from splitbrain.harness.interfaces.product_protocol import Image, Members
-from splitbrain.harness.interfaces.protocols import Net
+from splitbrain.interfaces.product_protocol import Image, Members
+from splitbrain.interfaces.protocols import Net
 
 
 class DockerCluster(SupervisedCluster[DockerNode]):

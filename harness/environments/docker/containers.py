@@ -24,14 +24,14 @@ import docker.errors
 from docker import DockerClient
 from docker.types import LogConfig
 
-from splitbrain.harness.base.clock import monotonic_ns, sleep_s
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.clock import monotonic_ns, sleep_s
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.engine import GONE_OR_BUSY, format_error
 from splitbrain.harness.environments.docker.host import DEFAULT_PATH
 from splitbrain.harness.environments.docker.owner import identify_this_process
-from splitbrain.harness.interfaces.product_protocol import Start
+from splitbrain.interfaces.product_protocol import Start
 
 RUN_LABEL: Final = "splitbrain.run"
 OWNER_LABEL: Final = "splitbrain.owner"

@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Final, Protocol, TypeVar
 
-from splitbrain.harness.base.clock import monotonic_ns
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError
+from splitbrain.base.clock import monotonic_ns
+from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.ssh_connection import CompletedCommand
 
 T = TypeVar("T")

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final
 
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError
+from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node import DockerNode
 from splitbrain.harness.environments.docker.node_image import DISK_TOOL, SYNC_FAULTS
@@ -22,7 +22,7 @@ from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.traced_disks import TRACED_BREAKAGES, Result, TracedDisks
 from splitbrain.harness.environments.docker.volume import Volume
 from splitbrain.harness.environments.traced_files import AskTracer
-from splitbrain.harness.history.servers import KILLED_TO_LIFT
+from splitbrain.history.servers import KILLED_TO_LIFT
 
 LOOP_BREAKAGES: Final = ("full", "read-only", "slow", "hung")
 SLOW_BYTES_PER_S: Final = 20_480
@@ -38,7 +38,7 @@ KILLED: Final = -9
 
 
 class DockerDisks(TracedDisks):
-    """Also implements `FindsUsedFiles` of `harness.interfaces.protocols`.
+    """Also implements `FindsUsedFiles` of `splitbrain.interfaces.protocols`.
 
     Args:
         control: Runs commands on the nodes.

@@ -31,7 +31,7 @@ from docker.tls import TLSConfig
 from docker.utils import kwargs_from_env
 from requests.adapters import HTTPAdapter
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 
 TIMEOUT_S: Final = 60
 """Deadline for one answer of the engine."""

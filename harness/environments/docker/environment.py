@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from docker import DockerClient
 
-from splitbrain.harness.base.errors import InfrastructureError, PlanError
+from splitbrain.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.environments.clock_methods import uses_faketime
 from splitbrain.harness.environments.docker.availability import (
     OPTIONS,
@@ -38,18 +38,18 @@ from splitbrain.harness.environments.docker.product_images import ProductImages,
 from splitbrain.harness.environments.docker.provision import Provision
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.traced_disks import ONE_TRACER
-from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.options import unprefix_options
-from splitbrain.harness.interfaces.product_protocol import OFFICIAL, RECIPE, Image
-from splitbrain.harness.interfaces.protocols import CLIENTS, CRASH_POINTS, TRACER, Cluster, list_capabilities
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Setting
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.options import unprefix_options
+from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE, Image
+from splitbrain.interfaces.protocols import CLIENTS, CRASH_POINTS, TRACER, Cluster, list_capabilities
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Setting
 
 PREFLIGHT_S: Final = 10.0
 
 
 class DockerEnvironment(Environment):
-    """Also implements `Tunable` of `harness.interfaces.protocols`.
+    """Also implements `Tunable` of `splitbrain.interfaces.protocols`.
 
     Args:
         base_image: The base of all built images. Defaults to SPLITBRAIN_BASE_IMAGE, then to Debian.

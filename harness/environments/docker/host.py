@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.base import commands
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base import commands
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.engine import find_machine
 from splitbrain.harness.environments.docker.owner import PROC
 

@@ -24,11 +24,11 @@ import requests
 from docker import DockerClient
 from docker.utils import parse_repository_tag
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.engine import format_error
-from splitbrain.harness.interfaces.progress import Tell, say_nothing
+from splitbrain.interfaces.progress import Tell, say_nothing
 
 DEFAULT_BASE: Final = "debian:bookworm-slim"
 MADE_BASE: Final = "splitbrain-base:bookworm"

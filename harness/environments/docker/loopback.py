@@ -26,8 +26,8 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Final
 
-from splitbrain.harness.base import commands
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base import commands
+from splitbrain.base.errors import InfrastructureError
 
 SHARED_HOST: Final = "127.0.0.1"
 SPARE_PORTS: Final = range(20_000, 32_000)

@@ -24,7 +24,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError
+from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node_image import CONNECT, HEARD_FOLDER, PROBE_PORT, TELL_LINKS
 from splitbrain.harness.environments.docker.rules import (
@@ -39,7 +39,7 @@ from splitbrain.harness.environments.docker.rules import (
     format_ipv6_rules,
     format_rules,
 )
-from splitbrain.harness.interfaces.protocols import Cut, LinkShape, Traffic
+from splitbrain.interfaces.protocols import Cut, LinkShape, Traffic
 
 LISTEN_S: Final = (0.0, 0.03, 0.1, 0.4)
 """Pauses before each check for a probe. The first check usually finds it."""

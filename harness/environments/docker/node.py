@@ -18,7 +18,7 @@ from typing import Any, Final
 import docker.errors
 from docker import DockerClient
 
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError, SetupError
+from splitbrain.base.errors import InfrastructureError, RemoteError, SetupError
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.docker import boot
 from splitbrain.harness.environments.docker.containers import (
@@ -36,11 +36,11 @@ from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, FILE_
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import DATA, Volume
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
-from splitbrain.harness.history.exit_reasons import SEARCHED_LINES
-from splitbrain.harness.interfaces.product_protocol import Start
-from splitbrain.harness.interfaces.protocols import ProcessState
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan.script import NUMBERS
+from splitbrain.history.exit_reasons import SEARCHED_LINES
+from splitbrain.interfaces.product_protocol import Start
+from splitbrain.interfaces.protocols import ProcessState
+from splitbrain.interfaces.system import System
+from splitbrain.plan.script import NUMBERS
 
 FILES: Final = "/splitbrain"
 """Where a product's container has the files of `Start.files`."""

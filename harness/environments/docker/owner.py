@@ -24,8 +24,8 @@ from pathlib import Path
 import docker.errors
 from docker import DockerClient
 
-from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.base.ledger import choose_state_directory
+from splitbrain.base.errors import InfrastructureError
+from splitbrain.base.ledger import choose_state_directory
 from splitbrain.harness.environments.docker.engine import connect
 
 PROC = Path("/proc")

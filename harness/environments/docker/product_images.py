@@ -24,7 +24,7 @@ from typing import Final
 
 from docker import DockerClient
 
-from splitbrain.harness.base.errors import InfrastructureError, find_meant
+from splitbrain.base.errors import InfrastructureError, find_meant
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker.images import (
     BuildProgress,
@@ -36,10 +36,10 @@ from splitbrain.harness.environments.docker.images import (
     pull,
 )
 from splitbrain.harness.environments.server import find_missing
-from splitbrain.harness.interfaces.own_build import OwnBuild
-from splitbrain.harness.interfaces.product_protocol import OFFICIAL, RECIPE, Image
-from splitbrain.harness.interfaces.progress import Tell
-from splitbrain.harness.interfaces.system import Recipe, System
+from splitbrain.interfaces.own_build import OwnBuild
+from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE, Image
+from splitbrain.interfaces.progress import Tell
+from splitbrain.interfaces.system import Recipe, System
 
 LOG: Final = logging.getLogger("image")
 IMAGE_NAME: Final = re.compile(

@@ -10,8 +10,8 @@ from typing import IO, Any, Final
 
 from docker import DockerClient
 
-from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.base.ledger import Ledger
+from splitbrain.base.errors import InfrastructureError
+from splitbrain.base.ledger import Ledger
 from splitbrain.harness.environments import ssh_connection as ssh
 from splitbrain.harness.environments.clock_methods import uses_faketime
 from splitbrain.harness.environments.docker.access import NodeAccess
@@ -46,9 +46,9 @@ from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import Volume, plan_volumes, thaw_disks
 from splitbrain.harness.environments.supervised import start_nodes
 from splitbrain.harness.environments.traced_files import RemoteTracedFiles
-from splitbrain.harness.interfaces.product_protocol import Image
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Clocks
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.product_protocol import Image
+from splitbrain.interfaces.protocols import CRASH_POINTS, Clocks
+from splitbrain.interfaces.system import System
 
 START_CAPTURE: Final = 'setsid "$@" </dev/null >/dev/null 2>&1 &'
 TRACER_WAIT_S: Final = 4.0

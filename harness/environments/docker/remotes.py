@@ -24,7 +24,7 @@ from typing import Any, Final
 from docker import DockerClient
 from docker.utils.socket import frames_iter
 
-from splitbrain.harness.base.errors import RemoteError
+from splitbrain.base.errors import RemoteError
 from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
 from splitbrain.harness.environments.docker.host import MINIMAL_ENVIRONMENT, ContainerOnHost
 from splitbrain.harness.environments.ssh_connection import OUTPUT_BYTES_MAX, CompletedCommand, shorten

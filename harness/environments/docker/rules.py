@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from splitbrain.harness.environments.docker.node_image import CHAIN, QUEUE
-from splitbrain.harness.interfaces.protocols import Cut, Traffic
+from splitbrain.interfaces.protocols import Cut, Traffic
 
 SAVE: Final = ("iptables-save", "--counters")
 """Prints all rules, each with its counters in front: "[packets:bytes] -A CHAIN ..."."""

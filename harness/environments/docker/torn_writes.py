@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.randomness.streams import Random
 
 SECTOR_BYTES: Final = 512
 PAGE_BYTES: Final = 4096

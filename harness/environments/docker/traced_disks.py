@@ -14,12 +14,12 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, TypeVar
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.node_image.sync_faults import BREAKAGES, HOLD_S, PAUSE_S
 from splitbrain.harness.environments.docker.volume import Volume
 from splitbrain.harness.environments.supervised import SupervisedNode
 from splitbrain.harness.environments.traced_files import AskTracer
-from splitbrain.harness.interfaces.protocols import PowerLoss
+from splitbrain.interfaces.protocols import PowerLoss
 
 Result = TypeVar("Result")
 TRACED_BREAKAGES: Final = frozenset(BREAKAGES)
@@ -27,7 +27,7 @@ ONE_TRACER: Final = "a process can have only one tracer; leave out crash points 
 
 
 class TracedDisks(ABC):
-    """Implements `BreaksDisks` and `TearsWrites` of `harness.interfaces.protocols`.
+    """Implements `BreaksDisks` and `TearsWrites` of `splitbrain.interfaces.protocols`.
 
     Args:
         nodes: By name.

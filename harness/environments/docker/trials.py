@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from docker import DockerClient
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.containers import run_labels
 from splitbrain.harness.environments.docker.engine import TIMEOUT_S, connect
 from splitbrain.harness.environments.docker.images import NODE_IMAGE

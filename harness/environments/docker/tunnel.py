@@ -28,7 +28,7 @@ from typing import Any, Final
 
 from docker import DockerClient
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker import relay
 from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, TIMEOUT_S, format_error
 from splitbrain.harness.environments.docker.loopback import SHARED_HOST

@@ -33,17 +33,17 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from splitbrain.harness.base import commands
-from splitbrain.harness.base.clock import sleep_s
-from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.base.host_resources import list_mounts_below
-from splitbrain.harness.base.ledger import Ledger
+from splitbrain.base import commands
+from splitbrain.base.clock import sleep_s
+from splitbrain.base.errors import InfrastructureError
+from splitbrain.base.host_resources import list_mounts_below
+from splitbrain.base.ledger import Ledger
 from splitbrain.harness.environments.docker import unsynced_names
 from splitbrain.harness.environments.docker.host import ContainerOnHost, has_cgroup_v2, run_on_host
 from splitbrain.harness.environments.docker.node_image.disk_tool import find_written_size
 from splitbrain.harness.environments.docker.torn_writes import choose_kept_pieces
-from splitbrain.harness.interfaces.protocols import PowerLoss
-from splitbrain.harness.randomness.streams import Random, Streams
+from splitbrain.interfaces.protocols import PowerLoss
+from splitbrain.randomness.streams import Random, Streams
 
 SIZE_BYTES: Final = 8 << 30
 """Only what is written takes up space. A server that fills a small disk by itself would be blamed for its exit."""

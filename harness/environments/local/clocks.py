@@ -13,8 +13,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from splitbrain.harness.base import clock, commands
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base import clock, commands
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.clock_methods import (
     describe_unreachable,
     find_lacking_clocks,
@@ -22,7 +22,7 @@ from splitbrain.harness.environments.clock_methods import (
 )
 from splitbrain.harness.environments.docker.node_image import FOLDER, faketime_clocks, process_clocks
 from splitbrain.harness.environments.local.node import LocalNode
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.system import System
 
 LIBFAKETIME_FOLDERS: Final = ("usr/lib*/faketime", "usr/lib/*/faketime", "usr/local/lib/faketime")
 """Where distributions and `make install` put it, as globs below the root."""
@@ -54,7 +54,7 @@ def compile_clock_functions(folder: Path) -> bytes:
 
 
 class LocalClocks:
-    """Implements `Clocks` and `DriftsClocks` of `harness.interfaces.protocols`.
+    """Implements `Clocks` and `DriftsClocks` of `splitbrain.interfaces.protocols`.
 
     Args:
         nodes: By name.
@@ -116,7 +116,7 @@ class LocalClocks:
 
 
 class LocalFaketimeClocks:
-    """Implements `Clocks` and `MayMissPrograms` of `harness.interfaces.protocols`.
+    """Implements `Clocks` and `MayMissPrograms` of `splitbrain.interfaces.protocols`.
 
     Args:
         nodes: By name.

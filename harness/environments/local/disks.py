@@ -11,7 +11,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-from splitbrain.harness.base import commands
+from splitbrain.base import commands
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.docker.node_image import disk_tool, sync_faults
 from splitbrain.harness.environments.docker.traced_disks import Result, TracedDisks
@@ -31,7 +31,7 @@ def why_no_disks() -> str:
 
 
 class LocalDisks(TracedDisks):
-    """Also implements `FindsUsedFiles` of `harness.interfaces.protocols`."""
+    """Also implements `FindsUsedFiles` of `splitbrain.interfaces.protocols`."""
 
     def __init__(
         self, nodes: Mapping[str, LocalNode], volumes: Mapping[str, Volume], ask_tracer: AskTracer | None

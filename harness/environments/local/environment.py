@@ -18,10 +18,10 @@ from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from splitbrain.base import commands
+from splitbrain.base.errors import InfrastructureError
+from splitbrain.base.ledger import Ledger
 from splitbrain.harness.archive.store import MISSING_LOG
-from splitbrain.harness.base import commands
-from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.base.ledger import Ledger
 from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, uses_faketime
 from splitbrain.harness.environments.docker.availability import NEED_QUEUE, why_no_queue
 from splitbrain.harness.environments.docker.network import IptablesNet
@@ -44,15 +44,15 @@ from splitbrain.harness.environments.local.node import LocalNode, require_instal
 from splitbrain.harness.environments.server import read_tail
 from splitbrain.harness.environments.supervised import NodeProcesses, SupervisedCluster, start_nodes
 from splitbrain.harness.environments.traced_files import TracedFiles, why_no_tracing
-from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import CLIENTS, CRASH_POINTS, POWER_OFF, TRACER, Cluster, list_capabilities
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.protocols import CLIENTS, CRASH_POINTS, POWER_OFF, TRACER, Cluster, list_capabilities
+from splitbrain.interfaces.system import System
 
 LOOPBACK = "127.0.0.1"
 
 
 class LocalEnvironment(Environment):
-    """Also implements `Tunable` of `harness.interfaces.protocols`."""
+    """Also implements `Tunable` of `splitbrain.interfaces.protocols`."""
 
     name = "local"
     options = (CLOCK_METHOD,)

@@ -22,8 +22,8 @@ from functools import cache
 from pathlib import Path
 from typing import IO, Final
 
-from splitbrain.harness.base import commands
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base import commands
+from splitbrain.base.errors import InfrastructureError
 
 CLONE_NEWPID: Final = 0x20000000
 OWN_PROC: Final = ("--mount-proc", "--propagation", "slave")

@@ -25,10 +25,10 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.base import commands
-from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.base.ledger import Ledger, LedgerEntry
-from splitbrain.harness.base.workers import end_with_parent
+from splitbrain.base import commands
+from splitbrain.base.errors import InfrastructureError
+from splitbrain.base.ledger import Ledger, LedgerEntry
+from splitbrain.base.workers import end_with_parent
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
 from splitbrain.harness.environments.docker.node_image import FOLDER as NODE_FOLDER

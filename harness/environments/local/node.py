@@ -23,8 +23,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any
 
-from splitbrain.harness.base import commands
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError, SetupError
+from splitbrain.base import commands
+from splitbrain.base.errors import InfrastructureError, RemoteError, SetupError
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.archive import write_files
 from splitbrain.harness.environments.docker.node_image import file_calls
@@ -37,10 +37,10 @@ from splitbrain.harness.environments.installed import (
 )
 from splitbrain.harness.environments.local.machine import Machine, can_make_machines
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
-from splitbrain.harness.interfaces.product_protocol import Start
-from splitbrain.harness.interfaces.protocols import ProcessState
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan.script import NUMBERS
+from splitbrain.interfaces.product_protocol import Start
+from splitbrain.interfaces.protocols import ProcessState
+from splitbrain.interfaces.system import System
+from splitbrain.plan.script import NUMBERS
 
 
 def require_installed(system: System, executables: Sequence[str]) -> None:

@@ -7,16 +7,16 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from splitbrain.base.errors import UsageError
 from splitbrain.harness.archive.store import NO_ACCESS_TO_LOGS
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.product_protocol import members_at
-from splitbrain.harness.interfaces.protocols import CLIENTS, Cluster, Option
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.product_protocol import members_at
+from splitbrain.interfaces.protocols import CLIENTS, Cluster, Option
+from splitbrain.interfaces.system import System
 
 
 class RunningEnvironment(Environment):
-    """Also implements `Tunable` and `Counted` of `harness.interfaces.protocols`."""
+    """Also implements `Tunable` and `Counted` of `splitbrain.interfaces.protocols`."""
 
     name = "running"
     faults = frozenset({CLIENTS})

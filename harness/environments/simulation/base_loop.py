@@ -50,8 +50,8 @@ from splitbrain.harness.environments.simulation.spinning import interrupt_spins
 from splitbrain.harness.environments.simulation.timers import Timers
 from splitbrain.harness.environments.simulation.trace import FOLD_NUMBERS, Trace
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.randomness.moments import parse_memory, parse_skips, undo_skips
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.randomness.moments import parse_memory, parse_skips, undo_skips
+from splitbrain.randomness.streams import Streams
 
 SPIN_CALLBACKS: Final = 2_000_000
 """This many callbacks in one instant count as a busy loop."""

@@ -13,16 +13,16 @@ from typing import Any, Final
 from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks, SimDisks, SimNet, SimProcesses
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.node import SimNode
-from splitbrain.harness.history.servers import ServerExit
-from splitbrain.harness.interfaces.protocols import Clocks, Cluster, Cut, Disks, Net, Processes, Simulated
-from splitbrain.harness.interfaces.system import System
+from splitbrain.history.servers import ServerExit
+from splitbrain.interfaces.protocols import Clocks, Cluster, Cut, Disks, Net, Processes, Simulated
+from splitbrain.interfaces.system import System
 
 START_SPREAD_NS: Final = 20_000_000
 """Nodes start at random times within this interval."""
 
 
 class SimCluster(Cluster):
-    """Simulated hosts. Also implements `ObservesNodes` of `harness.interfaces.protocols`."""
+    """Simulated hosts. Also implements `ObservesNodes` of `splitbrain.interfaces.protocols`."""
 
     def __init__(self, loop: SimLoop, system: Simulated, names: Sequence[str], options: Mapping[str, Any]) -> None:
         self.nodes = tuple(names)

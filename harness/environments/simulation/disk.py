@@ -28,7 +28,7 @@ from typing import Final
 from splitbrain.harness.environments.disk import validate_path
 from splitbrain.harness.environments.simulation.file import PIECE_SURVIVES, SimFile, draw_lost_count
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.randomness.streams import Random
 
 CAPACITY_BYTES: Final = 1 << 30
 NameChange = tuple[tuple[str, SimFile | None], ...]
@@ -36,7 +36,7 @@ NameChange = tuple[tuple[str, SimFile | None], ...]
 
 
 class SimDisk:
-    """Implements `harness.interfaces.protocols.Disk`; `random` decides what a loss of power leaves."""
+    """Implements `splitbrain.interfaces.protocols.Disk`; `random` decides what a loss of power leaves."""
 
     def __init__(self, random: Random, capacity_bytes: int = CAPACITY_BYTES, world: World | None = None) -> None:
         self._random = random

@@ -23,7 +23,7 @@ from splitbrain.harness.environments.simulation.disk import SimDisk
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.process import Killed, Process
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.randomness.streams import Random
 
 Breakage = Literal[
     "full", "read-only", "slow", "hung", "error", "lying-fsync", "write-EIO", "write-ENOSPC", "sync-EIO", "sync-ENOSPC"

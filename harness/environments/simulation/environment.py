@@ -20,21 +20,21 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.cluster import SimCluster
 from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks, SimDisks, SimNet, SimProcesses
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.recording import EVENTS_MAX, MESSAGES_MAX, Recording
 from splitbrain.harness.environments.simulation.world import World, read_world
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster, Simulated, list_capabilities
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.history.op import Op
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.protocols import CRASH_POINTS, Cluster, Simulated, list_capabilities
+from splitbrain.interfaces.system import System
+from splitbrain.randomness.streams import Streams
 
 
 class SimEnvironment(Environment):
-    """Implements `harness.interfaces.protocols.Environment` and `Traced`.
+    """Implements `splitbrain.interfaces.protocols.Environment` and `Traced`.
 
     Attributes (may be changed until the loop is created):
         seed: Determines all random choices.

@@ -1,4 +1,4 @@
-"""The fault interfaces of a simulated cluster. `harness/interfaces/protocols.py` documents their methods.
+"""The fault interfaces of a simulated cluster. `splitbrain/interfaces/protocols.py` documents their methods.
 
 Limits: the simulation does not track memory, so `limit_memory` is refused. Servers receive no signals, so `stop` kills
 the server between two callbacks.
@@ -11,13 +11,13 @@ import os
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, Literal, get_args
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.disk_failures import BREAKAGES, Breakage
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.network import ROUND_TRIP_GAP_S
 from splitbrain.harness.environments.simulation.node import SimNode
-from splitbrain.harness.interfaces.protocols import Cut, LinkShape, ProcessState
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.interfaces.protocols import Cut, LinkShape, ProcessState
+from splitbrain.randomness.streams import Streams
 
 DAMAGES: Final = ("truncate", "bitflip")
 

@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, Literal
 
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.randomness.streams import Random
 
 SECTOR_BYTES: Final = 512
 KEEPS_NOTHING: Final = 0.4

@@ -12,7 +12,7 @@ A refused call ends the run and reports the calling line. The harness, the clien
 functions.
 
 Limits: the guard misses `datetime.now`, C code, and names bound by `from time import time` before the loop started. For
-the order of sets of strings, see `harness/randomness/set_order.py`.
+the order of sets of strings, see `splitbrain/randomness/set_order.py`.
 """
 
 from __future__ import annotations

@@ -21,8 +21,8 @@ from statistics import NormalDist
 from typing import Final, Literal
 
 from splitbrain.harness.environments.simulation.world import DelayDistribution, World
-from splitbrain.harness.interfaces.protocols import LinkShape
-from splitbrain.harness.randomness.streams import Random, Streams
+from splitbrain.interfaces.protocols import LinkShape
+from splitbrain.randomness.streams import Random, Streams
 
 MILLISECOND_NS: Final = 1_000_000
 SLOW_SHARE: Final = 0.01

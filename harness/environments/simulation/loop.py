@@ -11,7 +11,7 @@ from splitbrain.harness.environments.simulation.process import Process
 from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.environments.simulation.refusals import refuse
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.randomness.streams import Streams
 
 IGNORED_SERVER_OPTIONS: Final = frozenset({"backlog", "reuse_address", "reuse_port", "start_serving", "keep_alive"})
 IGNORED_DATAGRAM_OPTIONS: Final = frozenset({"reuse_port", "family", "proto", "flags"})

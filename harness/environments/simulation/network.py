@@ -27,7 +27,7 @@ from splitbrain.harness.environments.simulation.server import SimServer
 from splitbrain.harness.environments.simulation.topology import LOCAL_NAMES, Address, Topology
 from splitbrain.harness.environments.simulation.transport import SimTransport
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.randomness.streams import Streams
 
 HANDSHAKE_WAITS_S: Final = (1, 2, 4, 8, 16, 32, 64)
 """Linux retransmits a SYN six times."""

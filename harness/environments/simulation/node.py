@@ -23,9 +23,9 @@ from splitbrain.harness.environments.simulation.disk_failures import DiskFailure
 from splitbrain.harness.environments.simulation.handles import SimTask
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.process import CURRENT, Process, When
-from splitbrain.harness.history.servers import LAST_LINES, ServerExit, quote_log
-from splitbrain.harness.interfaces.protocols import Disk, Machine, ProcessState
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history.servers import LAST_LINES, ServerExit, quote_log
+from splitbrain.interfaces.protocols import Disk, Machine, ProcessState
+from splitbrain.randomness.streams import Random
 
 STRIKE_AT_EFFECT_SHARE: Final = 0.5
 STRIKE_WAIT_S: Final = 0.05
@@ -402,7 +402,7 @@ class SimNode:
 
 
 class SimMachine:
-    """Implements `harness.interfaces.protocols.Machine` for one server process. A dead process logs nothing."""
+    """Implements `splitbrain.interfaces.protocols.Machine` for one server process. A dead process logs nothing."""
 
     def __init__(self, node: SimNode, process: Process, disk: Disk) -> None:
         self.name = node.name

@@ -18,7 +18,7 @@ from contextvars import ContextVar
 from typing import Final, Literal, Protocol
 
 from splitbrain.harness.environments.simulation.clock import MonotonicClock
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.randomness.streams import Random
 
 CONTROL: Final = "control"
 """The host of everything that is not a node."""

@@ -13,7 +13,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Any, Final, NoReturn
 
-from splitbrain.harness.base.errors import SplitbrainError
+from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.environments.simulation.process import CURRENT
 
 SIMULATION: Final = str(Path(__file__).parent)

@@ -22,7 +22,7 @@ from typing import Any, Final
 
 from splitbrain.harness.environments.simulation.handles import ReadyHandle
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.randomness.streams import Random
 
 PRIORITIES: Final = 1 << 20
 """PCT draws priorities from 0 to PRIORITIES - 1. A demoted owner gets a negative one."""

@@ -17,8 +17,8 @@ from typing import Final
 from splitbrain.harness.environments.simulation.link import PLAIN_SHAPE, Link
 from splitbrain.harness.environments.simulation.process import CONTROL, current_host
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.interfaces.protocols import LinkShape
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.interfaces.protocols import LinkShape
+from splitbrain.randomness.streams import Streams
 
 Address = tuple[str, int]
 HostPair = tuple[str, str]

@@ -8,7 +8,7 @@ scheduling, disks that keep a prefix of unsynced writes, and slightly drifting c
 
 Probabilities range from 0 to 1. `read_world` builds a world from the fields in a plan or on the command line.
 
-To change one link's bandwidth, loss or delay during a run, use `harness.interfaces.protocols.ShapesLinks`.
+To change one link's bandwidth, loss or delay during a run, use `splitbrain.interfaces.protocols.ShapesLinks`.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from splitbrain.harness.base.errors import PlanError, suggest_name
-from splitbrain.harness.randomness.moments import parse_skips
+from splitbrain.base.errors import PlanError, suggest_name
+from splitbrain.randomness.moments import parse_skips
 
 PROBABILITY_FIELDS: Final = (
     "loss",
@@ -73,7 +73,7 @@ class World(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
         recovery_crashes: Probability that a starting server is killed while it reads its disk. It restarts 20 ms later.
         entropy: Whether `os.urandom`, `secrets` and `uuid` are "refused" on nodes, or "seeded".
         draws: "in-turn" draws sequentially, "noted" also records the time of each draw, and "by-moment" keys draws by
-            time (`harness/randomness/moments.py`).
+            time (`splitbrain/randomness/moments.py`).
         remembered: Recorded draws for "by-moment".
         skips: Time that shrinking removed, for "by-moment".
         state_steps: The number of callbacks between two samples of the nodes' state for the digest; 0 for never.

@@ -19,16 +19,16 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from splitbrain.harness.base.errors import PlanError, UsageError
-from splitbrain.harness.base.ledger import MANUAL, Ledger, LedgerEntry
+from splitbrain.base.errors import PlanError, UsageError
+from splitbrain.base.ledger import MANUAL, Ledger, LedgerEntry
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.ssh.fleet import Fleet
 from splitbrain.harness.environments.ssh.login import SshSettings
 from splitbrain.harness.environments.ssh.machines import SshMachine, parse_machine, read_machines
 from splitbrain.harness.environments.supervised import NodeProcesses
-from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import CLIENTS, Cluster, Option, list_capabilities
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.protocols import CLIENTS, Cluster, Option, list_capabilities
+from splitbrain.interfaces.system import System
 
 THREADS_PER_MACHINE: Final = 8
 
@@ -50,7 +50,7 @@ OPTIONS: Final = (
 
 
 class SshEnvironment(Environment):
-    """Also implements `Tunable` and `Counted` of `harness.interfaces.protocols`."""
+    """Also implements `Tunable` and `Counted` of `splitbrain.interfaces.protocols`."""
 
     name = "ssh"
     faults = frozenset({"net", "processes", CLIENTS}) | list_capabilities(IptablesNet, NodeProcesses)

@@ -14,8 +14,8 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any, Final
 
+from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.archive.store import MISSING_LOG
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker.control import Control
@@ -27,7 +27,7 @@ from splitbrain.harness.environments.ssh.machines import SshMachine, key_by_name
 from splitbrain.harness.environments.ssh.node import SshNode
 from splitbrain.harness.environments.ssh_connection import SshConnection
 from splitbrain.harness.environments.supervised import SupervisedCluster, start_nodes
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.system import System
 
 MACHINE_SCRIPT: Final = Path(__file__).parent / "machine.sh"
 HELPERS: Final = ("probe_listener.py", "connect.py", "link_queue.py")

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 import paramiko
 
-from splitbrain.harness.base.errors import InfrastructureError, UsageError
+from splitbrain.base.errors import InfrastructureError, UsageError
 from splitbrain.harness.environments.ssh.machines import SshMachine
 from splitbrain.harness.environments.ssh_connection import open_socket
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.base.errors import UsageError
 
 _MACHINE: Final = re.compile(
     r"(?:(?P<user>[^@\s/:]+)@)?"

@@ -10,7 +10,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, cast, get_args
 
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError, SetupError
+from splitbrain.base.errors import InfrastructureError, RemoteError, SetupError
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker.control import Control, Remote
 from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, LOG_FOLDER, PYTHON
@@ -21,9 +21,9 @@ from splitbrain.harness.environments.installed import (
     list_executables,
 )
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
-from splitbrain.harness.interfaces.product_protocol import Start
-from splitbrain.harness.interfaces.protocols import ProcessState
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.product_protocol import Start
+from splitbrain.interfaces.protocols import ProcessState
+from splitbrain.interfaces.system import System
 
 SERVER: Final = (*PYTHON, "/opt/splitbrain/node/server.py")
 FILES: Final = "/opt/splitbrain/files"

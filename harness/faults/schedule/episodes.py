@@ -3,7 +3,7 @@
 The default run and every round of a hunt draw their faults from this one table. A fault is aimed by role when it
 begins, and most faults last until a successor serves. So the same list suits fast and slow systems (`pacing.py`).
 
->>> from splitbrain.harness.randomness.streams import Streams
+>>> from splitbrain.randomness.streams import Streams
 >>> faults = draw_episodes(["kill-in-cut"], Profile(), 10.0, Streams(1).stream("schedule"))
 >>> [(fault.episode, fault.kind, fault.target) for fault in faults[:2]]
 [('kill-in-cut#1', 'partition', 'leader'), ('kill-in-cut#1', 'kill', 'there')]
@@ -19,13 +19,13 @@ from typing import Final, Literal
 
 from msgspec.structs import replace
 
-from splitbrain.harness.base.errors import PlanError, suggest_name
+from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.fault import draw_log_uniform
 from splitbrain.harness.faults.targets import VOTER
-from splitbrain.harness.history.profile import Profile
-from splitbrain.harness.plan.script import CATCH_UP, START, THERE, Cue, PlannedFault, Until
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history.profile import Profile
+from splitbrain.plan.script import CATCH_UP, START, THERE, Cue, PlannedFault, Until
+from splitbrain.randomness.streams import Random
 
 FAULTS_MAX: Final = 100_000
 """Bounds the list of a very long run."""

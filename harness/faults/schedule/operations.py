@@ -1,6 +1,6 @@
 """Executes a list of client operations. Each starts at its planned time, or as soon as its worker is free.
 
->>> from splitbrain.harness.generator.simulate import quick
+>>> from splitbrain.generator.simulate import quick
 >>> script = ClientScript.of([PlannedOp(at_s=0.5, f="read"), PlannedOp(at_s=0.2, f="write", value=1)], workers=1)
 >>> [(op.f, op.time) for op in quick(script, concurrency=1) if op.type == "invoke"]
 [('write', 200000000), ('read', 500000000)]
@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 import msgspec
 
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
-from splitbrain.harness.generator.timing import SECOND_NS
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan.script import PlannedOp
+from splitbrain.generator import BUSY, Context, Generator, Pending
+from splitbrain.generator.timing import SECOND_NS
+from splitbrain.history.op import Op
+from splitbrain.plan.script import PlannedOp
 
 
 class _QueuedOp(NamedTuple):

@@ -21,11 +21,11 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from splitbrain.harness.generator import BUSY, Context, Generator
-from splitbrain.harness.generator.lift import Next, ask
-from splitbrain.harness.generator.timing import TimeLimit
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.upgrades import UPGRADE_OVER
+from splitbrain.generator import BUSY, Context, Generator
+from splitbrain.generator.lift import Next, ask
+from splitbrain.generator.timing import TimeLimit
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.upgrades import UPGRADE_OVER
 
 
 class WithOvertime(msgspec.Struct, frozen=True):

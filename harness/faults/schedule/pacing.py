@@ -15,9 +15,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from splitbrain.harness.generator.timing import SECOND_NS
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
-from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.generator.timing import SECOND_NS
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.plan.script import PlannedFault
 
 WAIT_SHARE: Final = 1 / 3
 """The largest share of the main phase that one wait may take."""

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 
 import msgspec
 
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault, PlannedOp
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault, PlannedOp
 
 
 def build_exact_plan(plan: Plan, faults: Sequence[PlannedFault], events: Sequence[Op], final_index: int) -> Plan:

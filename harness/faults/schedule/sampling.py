@@ -4,8 +4,8 @@ Pauses and durations vary between 0.5 and 1.5 times their mean, so that faults d
 timers. By default one fault is active at a time. With `combine`, each kind has its own schedule, and faults may
 overlap. Every kind that the plan names is drawn at least once. A plan with `episodes` draws those instead.
 
->>> from splitbrain.harness.plan import Plan
->>> from splitbrain.harness.randomness.streams import Streams
+>>> from splitbrain.plan import Plan
+>>> from splitbrain.randomness.streams import Streams
 >>> [fault.kind for fault in draw_faults(Plan(nemesis=("kill",), time_limit_s=7), Streams(1))]
 ['kill']
 """
@@ -17,10 +17,10 @@ from collections.abc import Sequence
 import msgspec
 
 from splitbrain.harness.faults.schedule.episodes import FAULTS_MAX, draw_episodes, find_episode
-from splitbrain.harness.history.profile import Profile
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault, split_target
-from splitbrain.harness.randomness.streams import Random, Streams
+from splitbrain.history.profile import Profile
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault, split_target
+from splitbrain.randomness.streams import Random, Streams
 
 
 def draw_faults(plan: Plan, streams: Streams) -> tuple[PlannedFault, ...]:

@@ -16,7 +16,7 @@ if faults may overlap, none of its kind. A fault's duration counts from the end 
 The nemesis does one thing at a time, in chronological order. If several things are overdue, stops come first. What it
 refuses, for example because there is no leader, is tried again. The history records each refusal.
 
->>> from splitbrain.harness.generator.simulate import quick
+>>> from splitbrain.generator.simulate import quick
 >>> script = FaultScript.of([PlannedFault(kind="kill", at_s=1.0, duration_s=0.5)], Lifecycle(), time_limit_s=10)
 >>> [(op.f, op.time) for op in quick(script, concurrency=1) if op.type == "invoke"]
 [('start-kill', 1000000000), ('stop-kill', 1500000000)]
@@ -31,14 +31,14 @@ from typing import Any, Final, Literal, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from splitbrain.generator import BUSY, Context, Generator, Pending
+from splitbrain.generator.timing import SECOND_NS
 from splitbrain.harness.faults.schedule.pacing import HIDDEN_ELECTION_SHARE, Pace, to_ns
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
-from splitbrain.harness.generator.timing import SECOND_NS
-from splitbrain.harness.history.faults import NOTHING_TO_LIFT
-from splitbrain.harness.history.functions import may_write
-from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
-from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.history.faults import NOTHING_TO_LIFT
+from splitbrain.history.functions import may_write
+from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.plan.script import PlannedFault
 
 AWAITING_EVENT: Final = Pending(2**62)
 """Waits for an event that may never come; the phase's time limit ends the wait."""

@@ -14,13 +14,13 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Final
 
-from splitbrain.harness.base.errors import PlanError, suggest_name
+from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.harness.faults.catalogue import find_fault, usable_faults
 from splitbrain.harness.faults.phases import NodePhases
 from splitbrain.harness.faults.schedule.script import TRIGGERED
-from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
-from splitbrain.harness.plan.script import (
+from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.interfaces.protocols import Cluster, ObservesNodes
+from splitbrain.plan.script import (
     ACKNOWLEDGED,
     CREATE,
     DISK_EVENTS,

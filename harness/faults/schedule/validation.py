@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from splitbrain.harness.base.errors import PlanError, suggest_name
+from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.harness.faults.catalogue import find_fault, general_faults
 from splitbrain.harness.faults.schedule.episodes import find_episode
 from splitbrain.harness.faults.schedule.triggers import check_triggers
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import NAMED, validate, validate_end
-from splitbrain.harness.history.circumstances import LEASE_HOLDER
-from splitbrain.harness.history.holders import ACQUIRE, LOCK_HOLDER
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import THERE, PlannedFault, PlannedOp, split_target
+from splitbrain.history.circumstances import LEASE_HOLDER
+from splitbrain.history.holders import ACQUIRE, LOCK_HOLDER
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.plan.script import THERE, PlannedFault, PlannedOp, split_target
 
 
 def check_lists(plan: Plan, system: System, *, observed: bool) -> None:

@@ -24,17 +24,17 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
-from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.generator.context import ThreadContext
-from splitbrain.harness.generator.lift import ask, tell
-from splitbrain.harness.generator.protocol import BUSY, Generator, Pending
-from splitbrain.harness.history.answers import AnswerCheck
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.interfaces.protocols import Nemesis
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.base.errors import SplitbrainError
+from splitbrain.generator.context import ThreadContext
+from splitbrain.generator.lift import ask, tell
+from splitbrain.generator.protocol import BUSY, Generator, Pending
 from splitbrain.harness.runs.interpreter.timeouts import Timeouts
 from splitbrain.harness.runs.interpreter.worker import ClientInvoker, Invoker, NemesisInvoker, OpenClient, Worker
+from splitbrain.history.answers import AnswerCheck
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.recorder import Recorder
+from splitbrain.interfaces.protocols import Nemesis
+from splitbrain.randomness.streams import Random
 
 POLL_NS: Final = 1_000_000
 """How soon to ask a generator again that is pending and does not say until when."""

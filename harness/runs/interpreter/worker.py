@@ -13,10 +13,10 @@ import asyncio
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from splitbrain.harness.base import plugin_files, system_files
-from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Client, Nemesis
+from splitbrain.base import plugin_files, system_files
+from splitbrain.base.errors import SplitbrainError
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Client, Nemesis
 
 OpenClient = Callable[[int, int], Client]
 """(worker, process) → a fresh client."""

@@ -70,7 +70,7 @@ from .messages import (
 from .state import State
 
 if TYPE_CHECKING:
-    from splitbrain.harness.randomness.streams import Random
+    from splitbrain.randomness.streams import Random
 
 
 class StoreNode:

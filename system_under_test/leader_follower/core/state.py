@@ -16,7 +16,7 @@ from .messages import NO_VERSION, Effect, Message, Note, Reference, Request, Sen
 from .store import StateMachine
 
 if TYPE_CHECKING:
-    from splitbrain.harness.randomness.streams import Random
+    from splitbrain.randomness.streams import Random
 
 Role = Literal["follower", "pre-candidate", "candidate", "leader"]
 NEVER_NS = 1 << 62

@@ -50,7 +50,7 @@ from .wal import WriteAheadLog
 from .wire import BadFrame, Decoder, decode_message, encode, encode_message
 
 if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.protocols import Machine
+    from splitbrain.interfaces.protocols import Machine
 
 CONNECTIONS_MAX = 1024
 REPLY_BUFFER_BYTES_MAX = 4 << 20

@@ -25,7 +25,7 @@ from ..core.messages import Snapshot, Vote
 from .wal import HEADER, CorruptLog
 
 if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.protocols import Disk
+    from splitbrain.interfaces.protocols import Disk
 
 HARD_STATE = "hard-state"
 SNAPSHOT = "snapshot"

@@ -44,7 +44,7 @@ from ..core.messages import NO_VERSION, Entry, Version
 from .json_text import to_json
 
 if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.protocols import Disk
+    from splitbrain.interfaces.protocols import Disk
 
 HEADER = struct.Struct(">II")
 FRAME_BYTES_MIN = len("[]")

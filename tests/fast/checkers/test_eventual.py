@@ -7,8 +7,8 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.eventual import counters
 from splitbrain.checkers.eventual.checker import Eventual
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 from tests.support.comparisons.eventual import MODELS, compare_eventual
 from tests.support.oracle.rechecked import verify
 from tests.support.torture import sample

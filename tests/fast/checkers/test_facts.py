@@ -10,19 +10,19 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain import Anomaly, AnomalyKind, Budget, CheckerInfo, Verdict
+from splitbrain.base import registry
 from splitbrain.checkers.core.untimed import adapt_to_event_order
-from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.judge import judge
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.states import find_level_states
-from splitbrain.harness.verdicts.verdict import flatten_verdicts
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.story import StorySources, build_story
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.states import find_level_states
+from splitbrain.verdicts.verdict import flatten_verdicts
 
 # ── a plug-in ────────────────────────────────────────────────────────────────────────────────────────────────────────
 

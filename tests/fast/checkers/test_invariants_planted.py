@@ -8,14 +8,14 @@ from splitbrain.checkers.datatypes import ExactlyOnce, SetFull
 from splitbrain.checkers.datatypes.counter import CounterBounds
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
-from splitbrain.checkers.health.availability import Availability, measure_faults
-from splitbrain.checkers.health.log_pattern import LogPattern, is_line_in_log
 from splitbrain.checkers.transactions.bank import Bank
 from splitbrain.checkers.transactions.comments import Comments
 from splitbrain.checkers.transactions.long_fork import LongFork
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import NEMESIS, NOT_WELL, Op
+from splitbrain.harness.health.availability import Availability, measure_faults
+from splitbrain.harness.health.log_pattern import LogPattern, is_line_in_log
+from splitbrain.history import Header, History
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.op import NEMESIS, NOT_WELL, Op
 from tests.support.oracle.rechecked import verify
 
 OPEN = object()

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from splitbrain.base import deadline
 from splitbrain.checkers.core import verdict_builders
 from splitbrain.checkers.core.compose import check_here
 from splitbrain.checkers.core.protocol import Budget
@@ -18,9 +19,8 @@ from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.sessions import checker as sessions
 from splitbrain.checkers.transactions import Transactions, dependency_graph
 from splitbrain.checkers.transactions.registers import RegisterJudge
-from splitbrain.harness.base import deadline
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 
 Operation = tuple[str, Any]
 LOST: list[Operation] = [("add", 1), ("add", 2), ("add", 3), ("read", [])]

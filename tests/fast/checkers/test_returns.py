@@ -6,14 +6,14 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.checkers.health.evidence import RecordedRun, weigh_claims
-from splitbrain.checkers.health.exits import check_servers
-from splitbrain.harness.history.final_answers import find_final_answers, find_lapsed
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS, NOT_WELL
-from splitbrain.harness.history.servers import parse_servers
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
-from splitbrain.harness.plan import Plan
+from splitbrain.harness.health.evidence import RecordedRun, weigh_claims
+from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.runs import server_watch
+from splitbrain.history.final_answers import find_final_answers, find_lapsed
+from splitbrain.history.op import FINAL_READS, NEMESIS, NOT_WELL
+from splitbrain.history.servers import parse_servers
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.plan import Plan
 from tests.support.made_histories import Story
 
 NODES = ("n1", "n2", "n3")

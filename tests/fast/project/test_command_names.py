@@ -13,7 +13,7 @@ from tests.support import ROOT
 
 FOLDERS = (
     ".ci", ".github", ".gitlab", "benchmarks", "checkers", "docs", "examples", "harness", "reports",
-    "system_under_test", "workloads",
+    "splitbrain", "system_under_test", "workloads",
 )  # fmt: skip
 SUFFIXES = ("", ".py", ".md", ".toml", ".yml", ".js", ".html", ".txt", ".sh", ".json")
 # Where "splitbrain" is certainly a command, and not the subject of a sentence.

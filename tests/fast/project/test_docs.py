@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.judging.suites import list_models
-from splitbrain.harness.verdicts.verdict import EXIT_CODES
+from splitbrain.history import Header
+from splitbrain.history.op import Op
+from splitbrain.verdicts.verdict import EXIT_CODES
 from tests.support import ROOT, documents
 from tests.support.documented_commands import (
     PROJECT,

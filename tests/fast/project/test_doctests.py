@@ -14,7 +14,7 @@ FOLDERS = ("harness", "system_under_test", "checkers", "workloads", "reports")
 
 def modules_with_examples() -> list[str]:
     """Search the text, because importing every module would take seconds."""
-    paths = [ROOT / "splitbrain" / "__init__.py", *(ROOT / "tests" / "support").rglob("*.py")]
+    paths = [*(ROOT / "splitbrain").rglob("*.py"), *(ROOT / "tests" / "support").rglob("*.py")]
     for folder in FOLDERS:
         paths += (ROOT / folder).rglob("*.py")
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import ROOT
+from tests.support import PACKAGES, ROOT
 
 SKIPS = {
     "pytest.skip",
@@ -36,7 +36,7 @@ SKIPPING_IMPORTS = {
 }
 IGNORES = re.compile(r"#\s*(?P<what>noqa|type:\s*ignore)\b(?P<codes>:?\s*[A-Z0-9, ]*\d|\[[^\]]*\])?(?P<why>.*)")
 REASON_LETTERS_MIN = 6
-FOLDERS = ("harness", "system_under_test", "checkers", "workloads", "reports", "tests", "benchmarks", "examples")
+FOLDERS = (*PACKAGES, "tests", "benchmarks", "examples")
 
 
 def find_skips(text: str) -> Iterator[str]:

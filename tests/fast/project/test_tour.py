@@ -10,7 +10,7 @@ import pytest
 from tests.support import ROOT
 
 TOUR = (ROOT / "docs/explanation/tour.md").read_text(encoding="utf-8")
-# A stop is a numbered item that starts with a path, as in "1. **`harness/plan.py`** …". It ends at the next item or
+# A stop is a numbered item that starts with a path, as in "1. **`splitbrain/plan.py`** …". It ends at the next item or
 # heading.
 STOP = re.compile(r"^\d+\. \*\*`([^`]+)`\*\*(.*?)(?=^\d+\. |^## |\Z)", re.MULTILINE | re.DOTALL)
 LOOK_AT = re.compile(r"\*Look at\*[^`]*`([\w.]+)`")
@@ -36,6 +36,8 @@ def test_a_stop_of_the_tour_exists(path: str, names: list[str]) -> None:
 
 def test_the_map_of_the_architecture_names_files_that_exist() -> None:
     text = (ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8")
-    paths = set(re.findall(r"`((?:harness|checkers|workloads|reports|system_under_test|tests|docs)/[\w/.]*)`", text))
+    paths = set(
+        re.findall(r"`((?:splitbrain|harness|checkers|workloads|reports|system_under_test|tests|docs)/[\w/.]*)`", text)
+    )
     assert len(paths) > 20
     assert not {path for path in paths if not (ROOT / path).exists()}

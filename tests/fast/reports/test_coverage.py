@@ -7,8 +7,7 @@ import io
 from msgspec.structs import replace
 from rich.console import Console
 
-from splitbrain.harness.history.circumstances import list_circumstances
-from splitbrain.harness.verdicts.result import Claim, Counts, FaultEvidence, FaultHits, Gap, Result
+from splitbrain.history.circumstances import list_circumstances
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.ci.markdown import render_markdown
 from splitbrain.reports.html import Content, render_html
@@ -21,6 +20,7 @@ from splitbrain.reports.terminal.coverage import (
     summarize_coverage,
 )
 from splitbrain.reports.terminal.report import print_verdict
+from splitbrain.verdicts.result import Claim, Counts, FaultEvidence, FaultHits, Gap, Result
 
 HITS = {("kill", "leader", "steady"): 3, ("kill", "follower", "recovering"): 1}
 FAULT = FaultEvidence(

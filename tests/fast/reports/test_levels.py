@@ -7,11 +7,11 @@ import pytest
 from splitbrain import Budget, Header, History, Op
 from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.verdicts.guarantees import BY_NAME, ISOLATION, OBJECTS, Lattice
-from splitbrain.harness.verdicts.states import choose_lattice, find_level_states, find_undecided
-from splitbrain.harness.verdicts.verdict import Verdict
 from splitbrain.reports.html.drawings import draw_levels
 from splitbrain.reports.levels import BOXES
+from splitbrain.verdicts.guarantees import BY_NAME, ISOLATION, OBJECTS, Lattice
+from splitbrain.verdicts.states import choose_lattice, find_level_states, find_undecided
+from splitbrain.verdicts.verdict import Verdict
 from tests.support.made_runs import about
 
 

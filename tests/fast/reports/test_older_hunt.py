@@ -2,7 +2,7 @@
 
 import msgspec
 
-from splitbrain.harness.verdicts.hunt import HuntReport
+from splitbrain.verdicts.hunt import HuntReport
 
 OLDER = """{
     "title": "etcd on docker", "outcome": "violation", "seed": 1, "seconds": 9, "rounds": 1, "decided": 1,

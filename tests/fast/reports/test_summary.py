@@ -5,7 +5,6 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from splitbrain.harness.verdicts.anomalies import count_anomalies, list_anomalies, sort_worst_first
 from splitbrain.reports.summary import (
     describe_outcomes,
     format_fault_name,
@@ -13,6 +12,7 @@ from splitbrain.reports.summary import (
     summarize_faults,
     summarize_verdict,
 )
+from splitbrain.verdicts.anomalies import count_anomalies, list_anomalies, sort_worst_first
 from tests.support.made_runs import FAULTS, Anomaly, Counts, Verdict, result_of, stale_history
 
 

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from splitbrain.harness.base.output import UNSAFE_CHARACTERS
-from splitbrain.harness.base.words import format_count, format_number
+from splitbrain.base.output import UNSAFE_CHARACTERS
+from splitbrain.base.words import format_count, format_number
 from splitbrain.reports.text import format_duration, format_json, format_moment, format_name, format_value, sanitize
 
 ANY_TEXT = st.text(st.characters(exclude_categories=()), max_size=60)

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 
 import pytest
 
-from splitbrain.harness.base import passwords, redaction
-from splitbrain.harness.base.blocking_calls import call
-from splitbrain.harness.interfaces.product_protocol import Members, Start, members_at
-from splitbrain.harness.interfaces.system import System
+from splitbrain.base import passwords, redaction
+from splitbrain.base.blocking_calls import call
 from splitbrain.harness.products import make_certificate
+from splitbrain.interfaces.product_protocol import Members, Start, members_at
+from splitbrain.interfaces.system import System
 from splitbrain.system_under_test import (
     galera,
     kubernetes,

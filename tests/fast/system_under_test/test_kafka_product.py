@@ -9,11 +9,11 @@ from unittest.mock import Mock
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 
+from splitbrain.generator import clients, limit
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.generator import clients, limit
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.runs.repeat_command import repeat_command
+from splitbrain.history.op import Op
+from splitbrain.interfaces.product_protocol import members_at
 from splitbrain.system_under_test import kafka_client, kafka_metadata
 from splitbrain.system_under_test.kafka_metadata import PartitionState, parse_metadata
 from splitbrain.workloads.kafka import WORKLOAD, LogOps

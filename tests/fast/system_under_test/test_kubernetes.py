@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 import pytest
 
 from splitbrain.harness import products
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.products import Refused, Status
+from splitbrain.history.op import Op
+from splitbrain.interfaces.product_protocol import members_at
 from splitbrain.system_under_test import kubernetes, kubernetes_client
 from splitbrain.system_under_test.kubernetes import SYSTEM
 

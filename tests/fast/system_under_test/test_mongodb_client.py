@@ -12,8 +12,8 @@ import pytest
 from bson import Timestamp
 from pymongo import errors
 
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.product_protocol import members_at
+from splitbrain.history.op import Op
+from splitbrain.interfaces.product_protocol import members_at
 from splitbrain.system_under_test import mongodb
 from tests.support.clusters import ClusterAt
 

@@ -9,10 +9,10 @@ from unittest.mock import MagicMock
 import pymysql
 import pytest
 
-from splitbrain.harness.base.errors import RemoteError
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.product_protocol import Members, members_at
+from splitbrain.base.errors import RemoteError
 from splitbrain.harness.products import Refused
+from splitbrain.history.op import Op
+from splitbrain.interfaces.product_protocol import Members, members_at
 from splitbrain.system_under_test import galera, mysql, mysql_family
 from tests.support.clusters import ClusterAt
 

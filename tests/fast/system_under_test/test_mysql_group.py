@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.interfaces.product_protocol import Members, members_at
+from splitbrain.interfaces.product_protocol import Members, members_at
 from splitbrain.system_under_test import mysql_family, mysql_group
 
 
@@ -86,7 +86,7 @@ def repair(monkeypatch: pytest.MonkeyPatch, *views: tuple[str, int]) -> list[Fak
     for node in nodes:
         node.members = cluster
     monkeypatch.setattr(mysql_family, "ask", FakeMember.ask)
-    monkeypatch.setattr("splitbrain.harness.interfaces.system.STATUS_S", 600)
+    monkeypatch.setattr("splitbrain.interfaces.system.STATUS_S", 600)
     asyncio.run(system.repair(cluster))
     return list(nodes)
 

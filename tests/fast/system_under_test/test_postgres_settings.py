@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.harness import products
 from splitbrain.harness.environments.running.environment import RunningCluster
-from splitbrain.harness.interfaces.product_protocol import Address, Members
+from splitbrain.interfaces.product_protocol import Address, Members
 from splitbrain.system_under_test import patroni, postgres
 
 

@@ -2,13 +2,13 @@
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.campaigns.night.matrix import build_row_plan
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.judging.suites import judged_guarantees
-from splitbrain.harness.promises.cells import Cell
-from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.harness.runs.resolve import Test, fill_in_options, select
+from splitbrain.promises.cells import Cell
+from splitbrain.promises.explain import RunPromises
 
 
 def parse_test(arguments: str) -> Test:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.harness.base import registry
+from splitbrain.base import registry
 from splitbrain.harness.judging.findings import list_installed_kinds
 from splitbrain.harness.products import Break, PromiseTable, stale_reads
-from splitbrain.harness.promises.explain import RunPromises
+from splitbrain.promises.explain import RunPromises
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 

@@ -8,9 +8,9 @@ from unittest.mock import MagicMock
 import pytest
 from redis import exceptions
 
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.products.key_value import KeyValueClient
+from splitbrain.history.op import Op
+from splitbrain.interfaces.product_protocol import members_at
 from splitbrain.system_under_test import redis
 
 MEMBERS = members_at({f"n{number}": (f"host{number}", 6379) for number in (1, 2, 3)}, redis.SYSTEM.ports)

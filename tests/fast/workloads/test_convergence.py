@@ -7,7 +7,7 @@ import pytest
 from splitbrain import run_plan
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.eventual.checker import Eventual
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS
+from splitbrain.history.op import FINAL_READS, NEMESIS
 from splitbrain.reports.story.build import StorySources, build_story
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from splitbrain.workloads.convergence import CONVERGE_S

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.generator import limit
-from splitbrain.harness.generator.simulate import simulate
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan import Plan
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError
+from splitbrain.generator import limit
+from splitbrain.generator.simulate import simulate
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.harness.testing.plans import run_plan
+from splitbrain.history.op import Op
+from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 from splitbrain.workloads.kafka import KafkaWorkload
 from tests.support.any_machine import pretend_docker_works

@@ -6,14 +6,14 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.generator import BUSY, clients, limit
-from splitbrain.harness.generator.context import ThreadContext
-from splitbrain.harness.generator.simulate import simulate
-from splitbrain.harness.history import History
-from splitbrain.harness.history.op import Op
+from splitbrain.generator import BUSY, clients, limit
+from splitbrain.generator.context import ThreadContext
+from splitbrain.generator.simulate import simulate
 from splitbrain.harness.judging.suites import suite_of
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.history import History
+from splitbrain.history.op import Op
+from splitbrain.plan import Plan
+from splitbrain.randomness.streams import Streams
 from splitbrain.workloads.append import WORKLOAD as APPEND
 from splitbrain.workloads.counter import WORKLOAD as COUNTER
 from splitbrain.workloads.lock import WORKLOAD as LOCK

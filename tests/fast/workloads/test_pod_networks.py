@@ -2,10 +2,10 @@
 
 from collections import Counter
 
-from splitbrain.harness.generator import limit
-from splitbrain.harness.generator.simulate import quick
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan import Plan
+from splitbrain.generator import limit
+from splitbrain.generator.simulate import quick
+from splitbrain.history.op import Op
+from splitbrain.plan import Plan
 from splitbrain.workloads.pod_networks import WORKLOAD
 
 PLAN = Plan(nodes=2, concurrency=4, rate=2)

@@ -5,11 +5,11 @@ from itertools import product
 
 import pytest
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.generator import clients, limit
-from splitbrain.harness.generator.simulate import simulate
-from splitbrain.harness.history.op import READS_CUT, Op
-from splitbrain.harness.plan import Plan
+from splitbrain.base import registry
+from splitbrain.generator import clients, limit
+from splitbrain.generator.simulate import simulate
+from splitbrain.history.op import READS_CUT, Op
+from splitbrain.plan import Plan
 from splitbrain.workloads import read_back
 from splitbrain.workloads.read_back import Question
 from splitbrain.workloads.register import WORKLOAD as REGISTER

@@ -1,9 +1,9 @@
 """Each node has a reader, which asks for the latest write, and reads back recent ones after every fault."""
 
-from splitbrain.harness.generator import any_, nemesis, time_limit
-from splitbrain.harness.generator.simulate import simulate
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.plan import Plan
+from splitbrain.generator import any_, nemesis, time_limit
+from splitbrain.generator.simulate import simulate
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.plan import Plan
 from splitbrain.workloads import readers
 from splitbrain.workloads.register import WORKLOAD as REGISTER
 

@@ -9,8 +9,8 @@ import pytest
 from splitbrain import Budget, Header, History, Op, run_plan
 from splitbrain.checkers.datatypes import AtLeastOnce
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS, READS_CUT
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.op import FINAL_READS, NEMESIS, READS_CUT
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
 PUT = ("enqueue", 1)

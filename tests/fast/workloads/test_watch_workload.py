@@ -2,8 +2,8 @@
 
 import pytest
 
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan import Plan
+from splitbrain.history.op import Op
+from splitbrain.plan import Plan
 from splitbrain.workloads.watch import WORKLOAD
 
 OPENED = Op(process=0, f="watch", value={"key": "k1"}).ok(version=(0, 4))

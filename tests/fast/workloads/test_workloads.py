@@ -4,12 +4,12 @@ from collections import Counter
 
 import pytest
 
-from splitbrain.harness.generator import BUSY, clients, time_limit
-from splitbrain.harness.generator.context import ThreadContext
-from splitbrain.harness.generator.simulate import simulate
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.generator import BUSY, clients, time_limit
+from splitbrain.generator.context import ThreadContext
+from splitbrain.generator.simulate import simulate
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.plan import Plan
+from splitbrain.randomness.streams import Streams
 from splitbrain.workloads import read_back, register, session
 from splitbrain.workloads.register import WORKLOAD as REGISTER
 from splitbrain.workloads.session import WORKLOAD as SESSION

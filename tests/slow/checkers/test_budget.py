@@ -9,17 +9,17 @@ import time
 import msgspec
 import pytest
 
+from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, CheckerInfo
 from splitbrain.checkers.core.recheck import TOO_LONG, recheck
 from splitbrain.checkers.datatypes import AppendOnly, LinearizableCounter
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Random
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.randomness.streams import Random
+from splitbrain.verdicts.verdict import Verdict
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, crowded_history
 

@@ -29,8 +29,8 @@ from splitbrain.checkers.sessions import (
 )
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 from tests.support.oracle import made_structures as made
 from tests.support.oracle.made_invariants import KINDS
 from tests.support.oracle.made_objects import CASES, Maker

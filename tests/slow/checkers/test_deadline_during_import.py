@@ -10,7 +10,7 @@ from contextlib import suppress
 from splitbrain import Budget, Header, History, Op
 from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.base import deadline
+from splitbrain.base import deadline
 
 FIRST = [["r", "x", []], ["append", "y", 1]]
 SECOND = [["r", "y", []], ["append", "x", 1]]

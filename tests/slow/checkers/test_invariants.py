@@ -6,8 +6,8 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes.final_set import FinalSet
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 from tests.support.comparisons.invariants import compare_invariant
 from tests.support.oracle import made_structures as made
 from tests.support.oracle.made_invariants import KINDS, FakeSet

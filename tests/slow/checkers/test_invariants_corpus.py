@@ -16,10 +16,10 @@ from splitbrain.checkers.datatypes import SetFull
 from splitbrain.checkers.datatypes.counter import CounterBounds
 from splitbrain.checkers.transactions.bank import Bank
 from splitbrain.checkers.transactions.comments import Comments
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.history.reader import read_history
+from splitbrain.verdicts.verdict import Verdict
 from tests.support.oracle.rechecked import verify
 
 pytestmark = pytest.mark.corpus

@@ -10,15 +10,15 @@ from typing import Any
 import msgspec
 import pytest
 
+from splitbrain.base.errors import SplitbrainError
 from splitbrain.checkers.transactions import column_reader
-from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.cli import check as command
-from splitbrain.harness.history import History, blocks, columnar, reader
 from splitbrain.harness.judging import by_key, long_history
 from splitbrain.harness.judging.loading import load_history
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.judging.whole_history import judge_by_options
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.history import History, blocks, columnar, reader
+from splitbrain.verdicts.result import Result
 from tests.support.oracle.spoiled_files import File, spoiled
 from tests.support.torture import some_and_many
 

@@ -10,9 +10,9 @@ import pytest
 from splitbrain.checkers.core.json_values import frozen, thawed, to_token
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op, encode_canonical
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op, encode_canonical
+from splitbrain.randomness.streams import Random
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, is_linearizable, random_history
 from tests.support.torture import Seeds, some_and_many

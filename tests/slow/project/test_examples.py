@@ -9,8 +9,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.plan import Plan, read_plan
+from splitbrain.history.reader import read_history
+from splitbrain.plan import Plan, read_plan
 from tests.support import ROOT
 
 PROGRAMS = sorted(path for path in (ROOT / "examples").glob("*.py") if "__main__" in path.read_text())

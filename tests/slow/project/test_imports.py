@@ -24,7 +24,7 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.mark.parametrize(
     ("module", "imported", "contract"),
     [
-        ("harness/history/op.py", "splitbrain.harness.cli", "Imports go down"),
+        ("splitbrain/history/op.py", "splitbrain.harness.cli", "Imports go down"),
         ("reports/text.py", "splitbrain.workloads.register", "Imports go down"),
         ("checkers/core/compose.py", "splitbrain.harness.faults", "Checkers know histories"),
         ("system_under_test/etcd.py", "splitbrain.checkers.core.compose", "A system under test"),
@@ -32,9 +32,9 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
         ("reports/text.py", "splitbrain.checkers.sessions", "Reports show verdicts"),
         ("checkers/certificates/sessions.py", "splitbrain.checkers.sessions.arrange", "A verifier"),
         ("checkers/certificates/sessions.py", "numpy", "A verifier"),
-        ("harness/history/op.py", "redis", "Only the systems under test"),
-        ("reports/text.py", "harness.history", "Modules are imported as"),
-        ("harness/history/op.py", "splitbrain.harness.history.reader", "Imports form no cycle"),
+        ("splitbrain/history/op.py", "redis", "Only the systems under test"),
+        ("reports/text.py", "harness.runs", "Modules are imported as"),
+        ("splitbrain/history/op.py", "splitbrain.history.reader", "Imports form no cycle"),
     ],
 )
 def test_a_forbidden_import_is_caught_even_in_a_function(copy: Path, module: str, imported: str, contract: str) -> None:

@@ -56,7 +56,7 @@ def members(wheel: Path) -> set[str]:
 def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A copy of what the archives are built from."""
     copy = tmp_path_factory.mktemp("source")
-    for package in ("splitbrain", *sorted(PACKAGES)):
+    for package in ("splitbrain", *sorted(PACKAGES[1:])):
         shutil.copytree(ROOT / package, copy / package, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
     for name in ("pyproject.toml", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, copy / name)
@@ -113,7 +113,7 @@ def test_sources_without_links_can_be_installed_for_editing(source_without_links
         archive.extractall(tmp_path / "site")
     program = (
         "import site, sys; site.addsitedir(sys.argv[1]);"
-        "from splitbrain.harness.base import errors;"
+        "from splitbrain.base import errors;"
         "assert errors.__file__.startswith(sys.argv[2]), errors.__file__"
     )
     run_python("-I", "-S", "-c", program, tmp_path / "site", source_without_links, cwd=tmp_path)

@@ -7,8 +7,8 @@ from contextlib import closing
 
 import pytest
 
-from splitbrain.harness.interfaces.product_protocol import Address
 from splitbrain.harness.products import Refused
+from splitbrain.interfaces.product_protocol import Address
 from splitbrain.system_under_test import lease_holder
 from splitbrain.system_under_test.etcd_holders import HolderStore
 from splitbrain.system_under_test.lease_holder import Holder, RefusedError, Tenure

@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.products import KeyValue
+from splitbrain.history.op import Op
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.skeleton import SYSTEM as SKELETON
 from tests.support.clusters import ClusterAt

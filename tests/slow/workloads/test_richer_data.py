@@ -9,15 +9,15 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.generator import limit, time_limit
-from splitbrain.harness.generator.simulate import simulate
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Client, Cluster
-from splitbrain.harness.products.padding import BYTES_PER_S, Padding
+from splitbrain.base import registry
+from splitbrain.generator import limit, time_limit
+from splitbrain.generator.simulate import simulate
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.testing.plans import run_plan
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Client, Cluster
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
+from splitbrain.workloads.padding import BYTES_PER_S, Padding
 from tests.support.any_machine import pretend_docker_works
 
 RICH = {"deletes": 0.5, "value-bytes": 1_000_000, "write-once": 0.6}

@@ -4,7 +4,7 @@ from collections import Counter
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Sequential
-from splitbrain.harness.history import Header, History
+from splitbrain.history import Header, History
 from tests.support.oracle import guarantees as oracle
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.replicas import Sessions as Replicas

@@ -6,7 +6,7 @@ from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.delivery.kafka import LogConsistency
 from splitbrain.checkers.delivery.watch import WatchConsistency
-from splitbrain.harness.history import Header, History
+from splitbrain.history import Header, History
 from tests.support.oracle import broker, store
 from tests.support.oracle.made_delivery import Log, Store
 from tests.support.oracle.rechecked import verify

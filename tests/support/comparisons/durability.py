@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.durability.checker import Durability
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.verdicts.verdict import Verdict
 from tests.support.oracle import durability as oracle
 from tests.support.oracle.rechecked import verify
 

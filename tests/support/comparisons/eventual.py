@@ -4,7 +4,7 @@ from collections import Counter
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.eventual.checker import Eventual
-from splitbrain.harness.history import Header, History
+from splitbrain.history import Header, History
 from tests.support.oracle.eventual import is_eventually_consistent, list_calls, make_history
 from tests.support.oracle.rechecked import verify
 

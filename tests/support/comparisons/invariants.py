@@ -1,7 +1,7 @@
 """Simple invariants against brute force, on small random histories."""
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.history import Header, History
+from splitbrain.history import Header, History
 from tests.support.oracle import made_structures as made
 from tests.support.oracle.made_invariants import KINDS
 from tests.support.oracle.rechecked import verify

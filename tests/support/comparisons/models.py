@@ -7,9 +7,9 @@ from dataclasses import replace
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.models import Model, model
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.randomness.streams import Random
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, as_keys, is_linearizable, random_history
 from tests.support.torture import Seeds

@@ -3,8 +3,8 @@
 from collections import Counter
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 from tests.support.oracle.made_objects import CASES, Maker
 from tests.support.oracle.rechecked import verify
 

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.history import Header, History
+from splitbrain.history import Header, History
 from tests.support.comparisons.transactions import require_both_answers
 from tests.support.oracle import repeated_values as oracle
 from tests.support.oracle.made_registers import initial_for, made

@@ -6,7 +6,7 @@ from random import Random
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Definition, Sessions
 from splitbrain.checkers.sessions.trace import build_trace
-from splitbrain.harness.history import Header, History
+from splitbrain.history import Header, History
 from tests.support.oracle import guarantees as oracle
 from tests.support.oracle.guarantees import SUBSETS
 from tests.support.oracle.rechecked import verify

@@ -6,7 +6,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions.trace import build_trace
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.staleness.samples import collect_samples
-from splitbrain.harness.history import Header, History
+from splitbrain.history import Header, History
 from tests.support.oracle import staleness as oracle
 from tests.support.oracle.guarantees import Case
 from tests.support.oracle.rechecked import verify

@@ -7,7 +7,7 @@ from splitbrain.checkers import models
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes import FencedLock
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.history import Header, History
+from splitbrain.history import Header, History
 from tests.support.oracle import made_structures as made
 from tests.support.oracle import structures as oracle
 from tests.support.oracle.rechecked import verify

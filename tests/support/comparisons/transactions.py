@@ -4,8 +4,8 @@ from collections import Counter
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.verdicts import guarantees as levels
+from splitbrain.history import Header, History
+from splitbrain.verdicts import guarantees as levels
 from tests.support.oracle import made_registers
 from tests.support.oracle import transactions as oracle
 from tests.support.oracle.made_transactions import made

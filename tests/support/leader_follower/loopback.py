@@ -4,9 +4,9 @@ import asyncio
 import contextlib
 import socket
 
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.randomness.streams import Streams
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support import idle_time
 from tests.support.leader_follower.memory_disk import MemoryDisk

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 
-from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.interfaces.protocols import Cluster
 from splitbrain.system_under_test.leader_follower.server.wire import Decoder, encode
 from tests.support.leader_follower.loopback import reserved_addresses
 

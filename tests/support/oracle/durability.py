@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import permutations
 
-from splitbrain.harness.history.op import Op
+from splitbrain.history.op import Op
 
 NEVER = float("inf")
 

@@ -10,7 +10,7 @@ from itertools import combinations, count
 from random import Random
 from typing import NamedTuple
 
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op
+from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 
 KEYS = ("x", "y")
 LEADER = "n1"

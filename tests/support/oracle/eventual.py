@@ -17,7 +17,7 @@ from math import inf
 from random import Random
 from typing import Any
 
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op
+from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 
 OUTCOMES = ("ok", "info", "fail")
 ADD_OUTCOME_WEIGHTS = (8, 2, 1)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import NamedTuple
 
-from splitbrain.harness.history.op import Op
+from splitbrain.history.op import Op
 
 FIRST_SPARE_PROCESS = 100
 """A process that replaces another one gets this number plus the number of events, which no other process has."""

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.history.op import Op
+from splitbrain.history.op import Op
 
 NEVER = float("inf")
 RYW = "read-your-writes"

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from functools import cache
 from typing import Any
 
-from splitbrain.harness.history.op import Op
+from splitbrain.history.op import Op
 
 Call = tuple[int, float, str, Any, Any]
 """(start, end or infinity, f, argument, what was seen)."""

@@ -6,7 +6,7 @@ from random import Random
 
 from msgspec.structs import replace
 
-from splitbrain.harness.history.op import Op
+from splitbrain.history.op import Op
 
 
 class System:

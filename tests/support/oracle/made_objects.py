@@ -7,7 +7,7 @@ maker.part(FakeQueue(), 8)        events of one key, with processes of its own
 from random import Random
 
 from splitbrain.checkers.datatypes import AppendOnly, AtLeastOnce, ExactlyOnce, FencedLock, LinearizableCounter, SetFull
-from splitbrain.harness.history.op import Op
+from splitbrain.history.op import Op
 from tests.support.oracle import objects as oracle
 
 

@@ -4,7 +4,7 @@ import operator
 from itertools import count
 from random import Random
 
-from splitbrain.harness.history.op import Op
+from splitbrain.history.op import Op
 
 KEYS = "xyz"
 PREDICATES = {">": operator.gt, "<": operator.lt, "=": operator.eq, ">=": operator.ge}

@@ -6,7 +6,7 @@ timeout with probability 0 or 0.2.
 
 from random import Random
 
-from splitbrain.harness.history.op import Op
+from splitbrain.history.op import Op
 
 
 def made(seed, fake):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import count
 from random import Random
 
-from splitbrain.harness.history.op import Op
+from splitbrain.history.op import Op
 
 LISTS = frozenset("xyz")
 MIXED = frozenset("x")

@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 
 RECENT_EVENTS = 120
 NEVER_WRITTEN = 10**6

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from splitbrain.base import registry
 from splitbrain.checkers.core import recheck
-from splitbrain.harness.base import registry
-from splitbrain.harness.history import History
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import History
+from splitbrain.verdicts.verdict import Verdict
 
 
 def verify(history: History, verdict: Verdict, checker: Any = None) -> list[str]:

@@ -11,8 +11,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history.op import Op
+from splitbrain.randomness.streams import Random
 
 
 @dataclass(frozen=True)

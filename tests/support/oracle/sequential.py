@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history import Header
+from splitbrain.history.op import Op
+from splitbrain.randomness.streams import Random
 
 Transition = tuple[Any, Any] | None
 """The state after a call and its result, or None if the call cannot happen in this state."""

@@ -8,10 +8,10 @@ from typing import Any
 
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.partition import Partition
-from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault
 
 
 class SingleFaults(FaultNemesis):

@@ -14,8 +14,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.history.writer import format_edn
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history.writer import format_edn
+from splitbrain.randomness.streams import Random
 from tests.support.oracle.made_transactions import made
 from tests.support.oracle.sequential import OBJECTS, random_history
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness import cli
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.reader import read_history
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.reader import read_history
 
 KINDS = ("kill", "pause", "partition")
 

@@ -9,8 +9,8 @@ import pytest
 
 from splitbrain.harness import cli
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.history.functions import is_read_only
-from splitbrain.harness.history.reader import read_history
+from splitbrain.history.functions import is_read_only
+from splitbrain.history.reader import read_history
 
 pytestmark = pytest.mark.docker
 

@@ -7,11 +7,11 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from splitbrain.harness.base.passwords import OUR_PREFIX
-from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.base.passwords import OUR_PREFIX
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.interfaces.protocols import Cluster
 
 
 class Stranger(Observer):

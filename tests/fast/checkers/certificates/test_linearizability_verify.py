@@ -9,10 +9,10 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Random
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.randomness.streams import Random
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.registers import interleaved, random_events, random_shape
 

@@ -5,8 +5,8 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.delivery import offsets
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 
 
 def history_that_reads(offset):

@@ -3,15 +3,15 @@
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.base import registry
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.delivery.kafka import LogConsistency
 from splitbrain.checkers.sessions import Causal, CausalConvergent, ReadYourWrites
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.transactions.durability import DurableAppends
-from splitbrain.harness.base import registry
-from splitbrain.harness.history import History
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS
-from splitbrain.harness.verdicts.verdict import flatten_verdicts
+from splitbrain.history import History
+from splitbrain.history.op import FINAL_READS, NEMESIS
+from splitbrain.verdicts.verdict import flatten_verdicts
 from tests.support.made_histories import Story
 from tests.support.oracle.rechecked import verify
 

@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.models.collections import QUEUE, STACK
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.verdicts.verdict import Verdict
 from tests.support.made_histories import Story
 
 

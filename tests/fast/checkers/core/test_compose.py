@@ -4,8 +4,8 @@ from dataclasses import dataclass, field
 
 from splitbrain.checkers.core.compose import check_all
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import Header, History
+from splitbrain.verdicts.verdict import Verdict
 
 HISTORY = History(Header(), ())
 

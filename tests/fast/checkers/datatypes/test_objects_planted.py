@@ -12,9 +12,9 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes import AppendOnly, ExactlyOnce, FencedLock, LinearizableCounter, SetFull
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.oracle.rechecked import verify
 
 

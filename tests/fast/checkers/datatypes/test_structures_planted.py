@@ -14,8 +14,8 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.wording import APPLIED_TWICE
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.models import Decision
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 from tests.support.comparisons.structures import FAST_RULES
 from tests.support.oracle.rechecked import verify
 

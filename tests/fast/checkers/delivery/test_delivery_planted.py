@@ -4,8 +4,8 @@ import msgspec
 import pytest
 
 from splitbrain.harness.cli import main
-from splitbrain.harness.history import reader
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op
+from splitbrain.history import reader
+from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 
 
 def operation(f, argument=None, answer=msgspec.UNSET, key=None, revision=None):

@@ -5,8 +5,8 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.durability.checker import Durability
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS, READS_CUT
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history.op import FINAL_READS, NEMESIS, READS_CUT
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.made_histories import Story
 from tests.support.oracle.rechecked import verify
 

@@ -11,7 +11,7 @@ from splitbrain.checkers.linearizability.objects import ModelObject
 from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.steps import ALTERED, NOWHERE, Steps
 from splitbrain.checkers.models import UNKNOWN, model
-from splitbrain.harness.history.operations import INFO, NEVER, OK
+from splitbrain.history.operations import INFO, NEVER, OK
 
 PUT = {"queue": "enqueue", "stack": "push"}
 TAKE = {"queue": "dequeue", "stack": "pop"}

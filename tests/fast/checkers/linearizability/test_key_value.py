@@ -10,8 +10,8 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.cli import main
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history import Header, History
+from splitbrain.randomness.streams import Random
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, Object, do_kv, is_linearizable, random_history
 

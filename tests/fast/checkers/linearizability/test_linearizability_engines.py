@@ -18,9 +18,9 @@ from splitbrain.checkers.linearizability.stale import find_first_stale, find_pos
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.visits import Visits
 from splitbrain.checkers.linearizability.zones import decide
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.randomness.streams import Random
 from tests.support.oracle.registers import Shape, interleaved, random_events, random_shape
 from tests.support.register_cases import cases, registers, run_to_end
 

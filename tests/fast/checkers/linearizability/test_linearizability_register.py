@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
+from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.oracle.rechecked import verify
 
 Line = tuple[Any, ...]

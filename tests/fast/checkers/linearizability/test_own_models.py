@@ -5,8 +5,8 @@ from dataclasses import replace
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.models import IMPOSSIBLE, model
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 
 
 def test_a_model_with_the_name_of_a_built_in_one_does_not_get_its_fast_rule():

@@ -5,10 +5,10 @@ from collections import Counter
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.judging.suites import create_checkers
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.randomness.streams import Random
 from tests.support.oracle import guarantees as oracle
 from tests.support.oracle.rechecked import verify
 

@@ -15,7 +15,7 @@ from splitbrain.checkers.sessions import (
     Sessions,
     WritesFollowReads,
 )
-from splitbrain.harness.verdicts.verdict import flatten_verdicts
+from splitbrain.verdicts.verdict import flatten_verdicts
 from tests.support.made_histories import Story
 from tests.support.oracle.rechecked import verify
 

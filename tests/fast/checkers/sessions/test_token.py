@@ -6,7 +6,7 @@ import msgspec
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Token
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.made_histories import Story
 from tests.support.oracle.rechecked import verify
 

@@ -5,7 +5,7 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.verdicts.verdict import Anomaly
 from tests.support.made_histories import Story
 from tests.support.oracle.rechecked import verify
 

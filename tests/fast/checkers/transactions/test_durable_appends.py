@@ -5,8 +5,8 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.transactions.durability import DurableAppends
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 
 
 def history_of(final_reads, outcome="ok"):

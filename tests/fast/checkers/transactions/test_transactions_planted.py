@@ -13,13 +13,13 @@ from typing import NamedTuple
 import msgspec
 import pytest
 
+from splitbrain.base.errors import UsageError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.verdicts.guarantees import BY_NAME, LEVELS, NEXT_WEAKER, SYNONYMS
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.verdicts.guarantees import BY_NAME, LEVELS, NEXT_WEAKER, SYNONYMS
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.oracle.rechecked import verify
 
 

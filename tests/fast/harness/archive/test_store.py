@@ -4,11 +4,11 @@ import os
 
 import pytest
 
+from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.harness.archive.store import Run, create_run, open_run
-from splitbrain.harness.base.errors import StoreError, UsageError
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.verdicts.result import Counts, Result
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.plan import Plan
+from splitbrain.verdicts.result import Counts, Result
+from splitbrain.verdicts.verdict import Verdict
 
 RESULT = Result("valid", "Held.", "t", Counts(1, 1, 0, 0), (Verdict("x", "valid"),))
 

@@ -9,10 +9,10 @@ import pytest
 from splitbrain.harness.campaigns.hunt import instruments
 from splitbrain.harness.campaigns.hunt.instruments import check_instruments, without_faketime, without_tracer
 from splitbrain.harness.environments.docker import environment as docker_environment
-from splitbrain.harness.history.faults import FaultWindow
-from splitbrain.harness.history.servers import ServerExit
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import THERE, PlannedFault, Trigger
+from splitbrain.history.faults import FaultWindow
+from splitbrain.history.servers import ServerExit
+from splitbrain.plan import Plan
+from splitbrain.plan.script import THERE, PlannedFault, Trigger
 
 CRASH = PlannedFault(kind="kill", target=THERE, at_s=1.0, duration_s=0.5, after=Trigger(event="rename", file="dump"))
 GUARANTEES = {"servers": "stability", "logs": "log-pattern", "durability": "durability"}

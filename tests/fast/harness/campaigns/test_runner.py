@@ -10,14 +10,14 @@ from dataclasses import replace
 
 import pytest
 
+from splitbrain.base import shutdown
+from splitbrain.base.errors import StoreError
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import shutdown
-from splitbrain.harness.base.errors import StoreError
 from splitbrain.harness.campaigns.cases import Case, CaseResult
 from splitbrain.harness.campaigns.night.campaign import Night, NightCase, NightConfiguration
 from splitbrain.harness.campaigns.runner import ATTEMPTS, run_campaign
-from splitbrain.harness.plan import Plan
+from splitbrain.plan import Plan
 from tests.support.campaigns import Listed, workers_here
 
 PATIENCE_S = 60

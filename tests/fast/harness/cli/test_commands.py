@@ -7,12 +7,12 @@ import stat
 
 import pytest
 
-from splitbrain.harness.base import registry
+from splitbrain.base import registry
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.listing import GROUPS
-from splitbrain.harness.history.validate import MODELS
 from splitbrain.harness.judging import suites
-from splitbrain.harness.plan import Plan
+from splitbrain.history.validate import MODELS
+from splitbrain.plan import Plan
 
 GOOD = """{"splitbrain":1,"model":"register"}
 {"index":0,"time":0,"process":0,"type":"invoke","f":"write","value":1}
@@ -182,7 +182,7 @@ def test_list_shows_plugins_that_say_nothing_or_cannot_be_loaded(monkeypatch, ca
 
 @pytest.mark.parametrize("read_value", ([], [1]))
 def test_a_long_history_of_transactions_is_judged_like_a_short_one(read_value, tmp_path, monkeypatch, capsys):
-    from splitbrain.harness.history import reader
+    from splitbrain.history import reader
 
     path = tmp_path / "history.jsonl"
     append = [["append", "x", 1]]

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base import registry
+from splitbrain.base import registry
 from splitbrain.harness.campaigns.night import matrix
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.products import Option
-from splitbrain.harness.promises.cells import Cell
 from splitbrain.harness.runs import resolve
 from splitbrain.harness.runs.repeat_command import repeat_command
+from splitbrain.interfaces.options import unprefix_options
+from splitbrain.promises.cells import Cell
 from splitbrain.system_under_test.etcd import Etcd
 from splitbrain.workloads.register import WORKLOAD
 

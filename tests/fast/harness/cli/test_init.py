@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.cli import main
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
-from splitbrain.harness.plan.plan import Service, read_fields
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.plan.plan import Service, read_fields
 from tests.support import ROOT
 
 Output = pytest.CaptureFixture[str]

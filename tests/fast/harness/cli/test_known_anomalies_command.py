@@ -9,17 +9,17 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness import cli
 from splitbrain.harness.archive.record import DECIDED
 from splitbrain.harness.archive.store import create_run
-from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.night import known_anomalies as entries
 from splitbrain.harness.campaigns.night.campaign import NightCase
 from splitbrain.harness.cli import known_anomalies
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.verdicts.anomalies import find_kind
-from splitbrain.harness.verdicts.result import Counts, Finding, Result
+from splitbrain.plan import Plan
+from splitbrain.verdicts.anomalies import find_kind
+from splitbrain.verdicts.result import Counts, Finding, Result
 from tests.support.campaigns import make_cases_here
 from tests.support.made_entries import ENTRY, write_entry
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.base import registry
+from splitbrain.base.errors import PluginImportError
 from splitbrain.harness import cli
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PluginImportError
 from splitbrain.harness.faults.catalogue import general_faults
 
 COMMAND = f"{shlex.quote(sys.executable)} -m pip install redis"

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.base.errors import HistoryError, StoreError
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.errors import HistoryError, StoreError
 from splitbrain.harness.cli import main
-from splitbrain.harness.history import reader
 from splitbrain.harness.publishing import overview
+from splitbrain.history import reader
 
 BUGGY = "run --nodes 3 --time-limit 0.5 --quiet-period 0.1 --nemesis none --keys 1 --seed 1 --read follower"
 REFUSED_CAS = """{"process":0,"type":"invoke","f":"write","value":5}

@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.show import has_browser
-from splitbrain.harness.interfaces import arguments
+from splitbrain.interfaces import arguments
 
 
 @pytest.mark.parametrize(

@@ -6,11 +6,11 @@ from importlib import import_module
 
 import pytest
 
+from splitbrain.base import output, registry
+from splitbrain.base.errors import UsageError
 from splitbrain.harness import cli
-from splitbrain.harness.base import output, registry
-from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.interfaces import arguments
+from splitbrain.interfaces import arguments
 
 SAMPLES = [("1", "2"), ("0.1", "0.2"), ("on", "off"), ("a=1", "b=2"), ("1/2", "2/2"), ("dask://a:1", "dask://b:1")]
 DESCRIBES_LIST = re.compile(r"comma-separated|with commas|one per line|statuses|the services|such as \S+,\w|n1,n2")

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base import registry
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.cli import main, plan_arguments, run, subject
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.local.environment import LocalEnvironment

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.base.errors import StoreError
 from splitbrain.harness.archive.store import Run, create_run
-from splitbrain.harness.base.errors import StoreError
 from splitbrain.harness.cli import cleanup, main
-from splitbrain.harness.plan import Plan
+from splitbrain.plan import Plan
 
 LOST = """{"splitbrain":1,"model":"cas-register","workload":"register"}
 {"process":0,"type":"invoke","f":"write","key":"k","value":1}

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain import Plan, resolve, run_plan
-from splitbrain.harness.base import system_files
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base import system_files
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.cli import main
 from tests.support import ROOT
 

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from splitbrain.harness.cli import main
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 
 NOW_NS = 1_700_000_000 * 10**9
 

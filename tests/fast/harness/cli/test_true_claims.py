@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base import registry
+from splitbrain.base import registry
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.check import _check
 from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing import pages
-from splitbrain.harness.verdicts.states import find_level_states
+from splitbrain.plan import Plan
+from splitbrain.verdicts.states import find_level_states
 
 FILE = "history.jsonl"
 

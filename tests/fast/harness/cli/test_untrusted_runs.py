@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 import splitbrain
+from splitbrain.base.errors import HistoryError
 from splitbrain.harness.archive.store import Run, open_run
-from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.cli import main
-from splitbrain.harness.history import files
 from splitbrain.harness.judging.options import CheckOptions
+from splitbrain.history import files
 
 SHORT_RUN = ["run", "--nodes", "3", "--nemesis", "none", "--time-limit", "0.5", "--quiet-period", "0.2", "--seed", "1"]
 WRITE = b'{"process":0,"type":"invoke","f":"write","value":"'

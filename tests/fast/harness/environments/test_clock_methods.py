@@ -4,16 +4,16 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.environments.clock_methods import find_lacking_clocks, uses_faketime
 from splitbrain.harness.environments.docker import availability
 from splitbrain.harness.environments.docker.engine import EngineMachine
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks
 from splitbrain.harness.faults.blind_spots import describe_blind_spots
-from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.interfaces.system import System
 
 REASON = "libfaketime cannot reach the server, because x is a Go program; use another machine"
 

@@ -1,4 +1,4 @@
-"""The contract of `harness.interfaces.protocols.Disk`, on the real disk and on the simulated one."""
+"""The contract of `splitbrain.interfaces.protocols.Disk`, on the real disk and on the simulated one."""
 
 import errno
 import os
@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from splitbrain.harness.environments.disk import RealDisk
 from splitbrain.harness.environments.simulation.disk import SimDisk
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.randomness.streams import Random
 
 FACTORIES = {"real": lambda folder: RealDisk(folder), "simulated": lambda folder: SimDisk(Random(1))}
 

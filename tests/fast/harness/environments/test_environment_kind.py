@@ -5,18 +5,18 @@ from pkgutil import resolve_name
 
 import pytest
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError, UsageError
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError, UsageError
 from splitbrain.harness.cli import cleanup, matrix
 from splitbrain.harness.environments.docker import leftovers
-from splitbrain.harness.interfaces.environment_kind import (
+from splitbrain.interfaces.environment_kind import (
     CleanupRequest,
     EnvironmentKind,
     all_environments,
     environment_traits,
     find_environment,
 )
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.system import System
 
 
 @pytest.mark.parametrize("name", registry.names("environments"))

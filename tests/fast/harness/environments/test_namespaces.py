@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.local import namespaces
 
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError, SetupError
+from splitbrain.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.environments.supervised import (
     QUICK_EXITS_MAX,
     ProgramExit,

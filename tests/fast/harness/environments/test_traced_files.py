@@ -5,10 +5,10 @@ import json
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.node_image import file_calls
 from splitbrain.harness.environments.traced_files import RemoteTracedFiles
-from splitbrain.harness.plan.script import Trigger
+from splitbrain.plan.script import Trigger
 
 SYNC = Trigger(event="sync")
 

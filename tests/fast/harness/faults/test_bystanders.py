@@ -8,10 +8,10 @@ from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.faults.encounters import build_encounters, with_evidence
 from splitbrain.harness.faults.fault import FaultContext
 from splitbrain.harness.faults.partition import Partition
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import Service
-from splitbrain.harness.plan.script import PlannedFault
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.plan import Plan
+from splitbrain.plan.plan import Service
+from splitbrain.plan.script import PlannedFault
+from splitbrain.randomness.streams import Streams
 from tests.support.fake_machines import run_virtual
 
 SERVICES = tuple(Service(name=name, is_called=name == "app", is_hit=name == "db") for name in ("app", "db", "exporter"))

@@ -6,7 +6,7 @@ from unittest.mock import ANY
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError, PlanError
+from splitbrain.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.environments.docker.node_image import FOLDER
 from splitbrain.harness.environments.docker.node_image.file_calls import (
     EVENTS,
@@ -24,16 +24,16 @@ from splitbrain.harness.faults.phases import NodePhases
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
 from splitbrain.harness.faults.targets import ClusterView
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import NUMBERS, PlannedFault, Trigger
-from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.protocols import CRASH_POINTS, Cluster
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.plan.script import NUMBERS, PlannedFault, Trigger
+from splitbrain.randomness.streams import Streams
 from tests.support.fake_machines import run_virtual
 
 AT_RENAME = PlannedFault(kind="kill", at_s=1.0, target="there", after=Trigger("rename"))

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.catalogue import find_fault, general_faults, system_faults, validate_faults
 from splitbrain.harness.faults.clock import DriftSample
 from splitbrain.harness.faults.disk import nodes_to_damage
@@ -16,12 +16,12 @@ from splitbrain.harness.faults.links import is_calm, links_of, matches_shape
 from splitbrain.harness.faults.membership import Membership
 from splitbrain.harness.faults.nemesis import lifting_order
 from splitbrain.harness.faults.targets import resolve
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import LinkShape
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.default_faults import CLIENT_KINDS
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import LinkShape
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.randomness.streams import Streams
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.fake_machines import NODES, FakeMachines, run_virtual
 from tests.support.oracle.single_faults import SingleFaults
@@ -351,7 +351,7 @@ def test_the_store_supports_membership_changes() -> None:
 
 
 def test_a_registered_nemesis_must_be_a_fault(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("splitbrain.harness.base.registry.load", lambda group, name: 7)
+    monkeypatch.setattr("splitbrain.base.registry.load", lambda group, name: 7)
     with pytest.raises(PlanError, match="registered as 7"):
         find_fault("kill")
 

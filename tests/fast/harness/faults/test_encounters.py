@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan import Plan
+from splitbrain.history.op import Op
+from splitbrain.plan import Plan
 from tests.support.oracle.single_faults import SingleFaults
 
 NODES = ("n1", "n2", "n3")

@@ -6,14 +6,14 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.targets import ClusterView, resolve, resolve_cuts, validate, validate_end
-from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault
+from splitbrain.randomness.streams import Streams
 from tests.support.fake_machines import NODES, FakeMachines, run_virtual
 
 

@@ -5,18 +5,18 @@ The fakes have switches that make them ignore commands without an error, as a br
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.catalogue import find_fault, validate_faults, validate_names
 from splitbrain.harness.faults.fault import FaultContext
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.targets import ClusterView
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.products.own_server import OwnServer
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault
+from splitbrain.randomness.streams import Streams
 from tests.support import idle_time
 from tests.support.oracle.single_faults import SingleFaults
 

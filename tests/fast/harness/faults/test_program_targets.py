@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start
+from splitbrain.verdicts.result import FaultEvidence
 from tests.support.two_programs import TwoPrograms
 
 

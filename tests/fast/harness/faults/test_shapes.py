@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from splitbrain.harness.faults.shapes import SHAPES, draw_shape
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.randomness.streams import Streams
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.targets import resolve, validate
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.randomness.streams import Streams
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 

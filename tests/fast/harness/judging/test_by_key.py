@@ -7,20 +7,20 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from splitbrain.base.errors import StoreError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.base.errors import StoreError
-from splitbrain.harness.history import Header, History, parts
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.parts import Parts
 from splitbrain.harness.judging.by_key import ONE_BY_ONE, Divided, Pool, can_divide, merge_verdicts
 from splitbrain.harness.judging.choosing import choose_checkers
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.judging.suites import suite_of
 from splitbrain.harness.judging.verifying import REFUTED
-from splitbrain.harness.randomness.streams import Random
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import Header, History, parts
+from splitbrain.history.op import Op
+from splitbrain.history.parts import Parts
+from splitbrain.randomness.streams import Random
+from splitbrain.verdicts.verdict import Verdict
 from tests.support.long_histories import build_registers
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, as_keys, is_linearizable, random_history
@@ -146,7 +146,7 @@ class SlowOnKeyZero(Linearizability):
 
 
 def test_a_hard_key_gets_its_share_of_the_time_first_and_the_rest_last(monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.base.deadline.now_ns", lambda: SlowOnKeyZero.clock_ns)
+    monkeypatch.setattr("splitbrain.base.deadline.now_ns", lambda: SlowOnKeyZero.clock_ns)
     whole = build_registers(5)  # the part with the keys 0 and 4 is the largest, so it is the first
     budget = Budget(60)
     assert judge_divided(whole, SlowOnKeyZero("register"), budget=budget).outcome == "valid"

@@ -10,15 +10,15 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.datatypes import SetFull
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.servers import Servers
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.outcome import build_failed_result, count_outcomes
 from splitbrain.harness.judging.run_facts import RunFacts
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault, Trigger
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.servers import Servers
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault, Trigger
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 
 @dataclass

@@ -9,9 +9,9 @@ import pytest
 from splitbrain.checkers.core import separate_process
 from splitbrain.checkers.core.compose import check_here
 from splitbrain.harness.cli import main
-from splitbrain.harness.history import blocks, parts
 from splitbrain.harness.judging import by_key, options
 from splitbrain.harness.judging.options import CheckOptions
+from splitbrain.history import blocks, parts
 from tests.support.long_histories import check_json, without_measures, write_registers
 
 SMALL = ("--memory", "1")

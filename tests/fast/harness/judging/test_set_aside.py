@@ -5,20 +5,20 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.durability.checker import Durability
-from splitbrain.checkers.health.exits import check_servers
-from splitbrain.checkers.health.missing_data import DOES_NOT_EXIST
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.exit_reasons import find_exit_reason
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op
-from splitbrain.harness.history.servers import ServerExit, Servers
+from splitbrain.harness.health.exits import check_servers
+from splitbrain.harness.health.missing_data import DOES_NOT_EXIST
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.outcome import decide_rest
 from splitbrain.harness.judging.run_facts import RunFacts
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.promises.explain import RunPromises
-from splitbrain.harness.promises.table import Break, PromiseTable, stale_reads
-from splitbrain.harness.verdicts.fault_facts import find_facts
+from splitbrain.history import Header, History
+from splitbrain.history.exit_reasons import find_exit_reason
+from splitbrain.history.op import FINAL_READS, NEMESIS, Op
+from splitbrain.history.servers import ServerExit, Servers
+from splitbrain.plan import Plan
+from splitbrain.promises.explain import RunPromises
+from splitbrain.promises.table import Break, PromiseTable, stale_reads
+from splitbrain.verdicts.fault_facts import find_facts
 
 
 def call(f, value, node="n1", error=None):

@@ -2,14 +2,14 @@
 
 import pytest
 
+from splitbrain.base import deadline
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.recheck import TOO_LONG
-from splitbrain.harness.base import deadline
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.judging.verifying import verify_certificates
-from splitbrain.harness.verdicts.result import Counts, Result
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.verdicts.result import Counts, Result
+from splitbrain.verdicts.verdict import Verdict
 
 HISTORY = History(Header(), [Op(index=index, process=index, type="invoke", f="read") for index in range(100)])
 RESULT = Result("valid", "It held.", "a file", Counts(100, 0, 0, 0), (Verdict("slow", "valid"),))

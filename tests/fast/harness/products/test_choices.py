@@ -4,7 +4,7 @@ from itertools import product
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.campaigns.night.campaign import Night, NightCase, NightConfiguration
 from splitbrain.harness.products.choices import find_choices, reopen, with_commands
 from splitbrain.harness.products.own_server import fill_in

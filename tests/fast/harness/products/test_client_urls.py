@@ -12,18 +12,18 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 from redis import exceptions
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError, PluginImportError, SetupError, UndoError
-from splitbrain.harness.base.ledger import Ledger, list_leftovers
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError, PluginImportError, SetupError, UndoError
+from splitbrain.base.ledger import Ledger, list_leftovers
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.cli.plan_arguments import parse
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.products import client_urls
 from splitbrain.harness.products.client_programs import with_client_programs
 from splitbrain.harness.products.client_urls import find_url_clients, parse_url
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.op import Op
+from splitbrain.plan import Plan
 from splitbrain.system_under_test import redis
 from splitbrain.system_under_test.by_url.etcd import rename_keys
 from splitbrain.system_under_test.by_url.sql import OwnTable

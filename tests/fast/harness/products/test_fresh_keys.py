@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.scans import select_rows
-from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.products.fresh_keys import FreshKeys
-from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.op import Op
+from splitbrain.history.scans import select_rows
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.randomness.streams import Streams
 
 
 class RecordingClient:

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.products import Pauses, Refused
-from splitbrain.harness.products.deletes import NullDeletes
+from splitbrain.history.op import Op
+from splitbrain.workloads.deletes import NullDeletes
 from tests.support import idle_time
 from tests.support.key_value_product import CLUSTER, FakeProduct, Store, Table, invoke_all
 

@@ -17,7 +17,7 @@ from tests.support.clusters import ClusterAt
 @pytest.fixture(autouse=True)
 def long_status_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """`status` runs on a thread, which may start late on a busy machine."""
-    monkeypatch.setattr("splitbrain.harness.interfaces.system.STATUS_S", 120)
+    monkeypatch.setattr("splitbrain.interfaces.system.STATUS_S", 120)
 
 
 class FakeNode:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.base import registry
+from splitbrain.base import registry
 from splitbrain.harness.runs.resolve import resolve
 
 

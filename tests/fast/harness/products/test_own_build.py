@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.cli.subject import find_subject
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.docker.product_images import _add_own_build, why_no_image
 from splitbrain.harness.environments.installed import expand_search_path
 from splitbrain.harness.environments.local.node import require_installed
-from splitbrain.harness.interfaces.own_build import OwnBuild
-from splitbrain.harness.interfaces.product_protocol import Image, members_at
+from splitbrain.interfaces.own_build import OwnBuild
+from splitbrain.interfaces.product_protocol import Image, members_at
 
 
 def make_file(path: Path) -> Path:

@@ -5,11 +5,11 @@ import tomllib
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.interfaces.product_protocol import members_at
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.products.own_server import read_answer
 from splitbrain.harness.products.placeholders import fill_placeholders, refuse_typos
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.interfaces.product_protocol import members_at
 from tests.support import ROOT
 
 MEMBERS = members_at({"n1": ("10.0.0.1", 7000), "n2": ("10.0.0.2", 7000)}, {"raft": 7001})

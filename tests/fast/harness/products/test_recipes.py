@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base import commands as programs
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base import commands as programs
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.products import apt, conda, go_module, recipes
 
 

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.products import Refused, Sql
 from splitbrain.harness.products.sql import SqlStore
+from splitbrain.history.op import Op
 from tests.support.clusters import ClusterAt
 
 OPTIONS: Mapping[str, Any] = MappingProxyType({"read": "primary", "isolation": "serializable", "deadline_s": 120.0})

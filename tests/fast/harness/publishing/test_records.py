@@ -10,10 +10,10 @@ import pytest
 
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness.archive.record import RunConfiguration
-from splitbrain.harness.plan import Plan, Thresholds
 from splitbrain.harness.publishing.records import configuration_of, versions_of
 from splitbrain.harness.runs.promises import promises_of
 from splitbrain.harness.runs.resolve import find_system
+from splitbrain.plan import Plan, Thresholds
 from splitbrain.reports.story.logs import read_origin
 
 

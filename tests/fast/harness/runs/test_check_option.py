@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.base.errors import UsageError
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.runs.promises import find_judged, promises_of
 from splitbrain.harness.runs.repeat_command import repeat_command

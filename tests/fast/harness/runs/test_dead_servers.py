@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.checkers.health.exits import check_servers
-from splitbrain.harness.base.errors import SetupError
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS, NOT_WELL
-from splitbrain.harness.history.servers import ServerExit, parse_servers
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
+from splitbrain.base.errors import SetupError
+from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.runs.server_watch import HOPELESS_S, ServerWatch
+from splitbrain.history.op import FINAL_READS, NEMESIS, NOT_WELL
+from splitbrain.history.servers import ServerExit, parse_servers
+from splitbrain.interfaces.lifecycle import Lifecycle
 from tests.support.fake_machines import run_virtual
 from tests.support.made_histories import Story
 

@@ -3,10 +3,10 @@
 import pytest
 
 from splitbrain.harness.faults.schedule.sampling import draw_faults
-from splitbrain.harness.plan.plan import merge_fields
-from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.plan.plan import merge_fields
+from splitbrain.randomness.streams import Streams
 
 
 def list_aims(fields):

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from splitbrain import Observer, Plan, execute, keep, resolve, run_plan
+from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.archive import index
-from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.cli import main, plan_arguments
-from splitbrain.harness.history.op import FINAL_READS
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.finished import RunInterrupted
+from splitbrain.history.op import FINAL_READS
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 
 SHORT = {"nodes": 3, "nemesis": [], "rate": 100, "time_limit_s": 0.5, "quiet_s": 0.1, "seed": 1}

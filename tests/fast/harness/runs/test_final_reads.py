@@ -2,10 +2,10 @@
 
 import asyncio
 
-from splitbrain.harness.generator import repeat
-from splitbrain.harness.history.op import READS_CUT, Op
+from splitbrain.generator import repeat
 from splitbrain.harness.runs import controller
 from splitbrain.harness.testing.plans import run_plan
+from splitbrain.history.op import READS_CUT, Op
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 from splitbrain.workloads import read_back
 from splitbrain.workloads.register import RegisterWorkload

@@ -8,14 +8,14 @@ from types import SimpleNamespace
 import pytest
 
 import splitbrain
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError
 from splitbrain.harness import cli
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.runs.ignored_options import find_ignored
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.harness.shrink.regression import render_test
+from splitbrain.plan.flags import format_flag
 
 
 @pytest.fixture

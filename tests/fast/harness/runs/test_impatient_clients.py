@@ -2,8 +2,8 @@
 
 import asyncio
 
-from splitbrain.harness.history.op import FINAL_READS
 from splitbrain.harness.testing.plans import run_plan
+from splitbrain.history.op import FINAL_READS
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 
 PLAN = {"nodes": 3, "nemesis": (), "time_limit_s": 2.0, "rate": 100, "quiet_s": 0, "seed": 1, "options": {"cas": False}}

@@ -4,17 +4,17 @@ import json
 
 import pytest
 
+from splitbrain.base import registry
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, create_run
-from splitbrain.harness.base import registry
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
-from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.judging.run_facts import Failure, find_log_checkers, read_failure
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing import keep, stories
 from splitbrain.harness.runs.read_back import find_unchecked, read_and_judge
 from splitbrain.harness.runs.resolve import resolve, resolve_stored
+from splitbrain.history import Header, History
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
 
 EMPTY = History(Header(), ())
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError
+from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.ssh_connection import OUTPUT_BYTES_MAX
 from splitbrain.harness.runs.kept_files import SEND_PIECE, copy_folders
 

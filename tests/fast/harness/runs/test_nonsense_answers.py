@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.answers import MALFORMED, AnswerCheck
-from splitbrain.harness.history.op import Op
+from splitbrain.base import registry
 from splitbrain.harness.testing.plans import run_plan
+from splitbrain.history import Header
+from splitbrain.history.answers import MALFORMED, AnswerCheck
+from splitbrain.history.op import Op
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 
 

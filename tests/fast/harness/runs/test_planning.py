@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError, SplitbrainError, UsageError
+from splitbrain.base.errors import PlanError, SplitbrainError, UsageError
 from splitbrain.harness.campaigns.hunt.faults import choose_kinds
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan, Thresholds
 from splitbrain.harness.runs.repeat_command import add_folder, repeat_command
 from splitbrain.harness.runs.resolve import require_available, resolve
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan, Thresholds
 
 
 def parse_plan(*argv):

@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedOp
 from splitbrain.harness.runs.processor_limit import DEFAULT_SLOWNESS, SHORTEST_LIMIT_S, choose_limit_s, estimate_cost_s
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedOp
 
 
 def test_more_time_nodes_and_operations_cost_more():

@@ -5,9 +5,9 @@ import math
 
 import pytest
 
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.runs.quiet_period import SILENCE_S, ask_node, wait_until_caught_up
 from splitbrain.harness.runs.server_watch import CLIENT_ERRORS
+from splitbrain.history.op import Op
 from splitbrain.workloads.read_back import Question
 from tests.support.fake_machines import run_virtual
 

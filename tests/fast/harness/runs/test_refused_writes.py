@@ -6,16 +6,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.checkers.health.evidence import RecordedRun, weigh_claims
-from splitbrain.checkers.health.refusals import REFUSALS_MIN
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS
-from splitbrain.harness.history.servers import Servers, parse_servers
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import OwnFault
+from splitbrain.harness.health.evidence import RecordedRun, weigh_claims
+from splitbrain.harness.health.refusals import REFUSALS_MIN
 from splitbrain.harness.runs.own_faults import declare_own_faults
 from splitbrain.harness.runs.refused_writes import wait_for_a_write
 from splitbrain.harness.runs.server_watch import ServerWatch
+from splitbrain.history.op import FINAL_READS, NEMESIS
+from splitbrain.history.servers import Servers, parse_servers
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.plan import Plan
+from splitbrain.plan.plan import OwnFault
 from tests.support.fake_machines import run_virtual
 from tests.support.made_histories import Story
 

@@ -6,8 +6,8 @@ import pytest
 
 from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.cli import main, plan_arguments
-from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.runs.execute import execute_in_scratch
+from splitbrain.history.op import NEMESIS
 from tests.support import ROOT
 
 PLANS = ROOT / "examples" / "step-by-step"

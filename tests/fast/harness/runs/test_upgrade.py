@@ -7,22 +7,22 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.checkers.health.evidence import RecordedRun, weigh_claims
-from splitbrain.checkers.health.exits import check_servers
-from splitbrain.harness.base.errors import PlanError, SetupError
-from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.history.op import NEMESIS, STOPPED
-from splitbrain.harness.history.servers import ServerExit, Servers
-from splitbrain.harness.history.upgrades import UPGRADE, find_upgrades, make_upgrade_event
-from splitbrain.harness.interfaces.protocols import Cluster, StopsProcesses
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.interfaces.upgrades import Upgrades
-from splitbrain.harness.plan import Plan
+from splitbrain.base.errors import PlanError, SetupError
+from splitbrain.harness.health.evidence import RecordedRun, weigh_claims
+from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.runs.upgrade import RollingUpgrade
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.history.op import NEMESIS, STOPPED
+from splitbrain.history.servers import ServerExit, Servers
+from splitbrain.history.upgrades import UPGRADE, find_upgrades, make_upgrade_event
+from splitbrain.interfaces.protocols import Cluster, StopsProcesses
+from splitbrain.interfaces.system import System
+from splitbrain.interfaces.upgrades import Upgrades
+from splitbrain.plan import Plan
 from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.story.nodes import describe_versions
 from tests.support import idle_time

@@ -8,10 +8,6 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.history.faults import FaultWindow
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault, Trigger
 from splitbrain.harness.shrink.experiments import Experiments, TrialCount, TrialOutcome, describe_control
 from splitbrain.harness.shrink.suspects import (
     Excerpt,
@@ -22,6 +18,10 @@ from splitbrain.harness.shrink.suspects import (
     find_suspects,
     guess_excerpts,
 )
+from splitbrain.history.faults import FaultWindow
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault, Trigger
 
 PLAN = Plan(nodes=3, time_limit_s=60.0, stop_on_violation=True)
 

@@ -2,9 +2,9 @@
 
 import ast
 
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.shrink.regression import render_test
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.plan import Plan
+from splitbrain.verdicts.verdict import Anomaly
 
 
 def test_an_answer_of_the_system_cannot_escape_from_the_docstring() -> None:

@@ -6,13 +6,13 @@ from itertools import islice
 import msgspec
 import pytest
 
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault, PlannedOp, Trigger
 from splitbrain.harness.shrink import draws, edits
 from splitbrain.harness.shrink.deletion import delete_all
 from splitbrain.harness.shrink.failure import FailingRun
 from splitbrain.harness.shrink.shrinker import shrink
 from splitbrain.harness.shrink.window_passes import generate_guesses
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault, PlannedOp, Trigger
 
 
 def make_trials(fails):

@@ -7,9 +7,9 @@ from xml.etree.ElementTree import Element
 
 import pytest
 
-from splitbrain.harness.verdicts.verdict import Outcome
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.story import StorySources, build_story
+from splitbrain.verdicts.verdict import Outcome
 from tests.support.made_runs import Anomaly, History, Result, Verdict, result_of, stale_anomaly, stale_history
 
 

@@ -9,8 +9,8 @@ import msgspec
 import pytest
 
 from splitbrain.harness.cli import main
-from splitbrain.harness.verdicts.result import FaultEvidence, Result
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.verdicts.result import FaultEvidence, Result
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support import ROOT, json_schema
 
 SCHEMA = ROOT / "docs" / "reference" / "verdict.schema.json"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.history.header import Header
+from splitbrain.history.history import History
+from splitbrain.history.op import NEMESIS, Op
 from splitbrain.reports.html.clocks import HEIGHT, MIDDLE, ClockRow, plot_clocks
 
 SECOND = 1_000_000_000

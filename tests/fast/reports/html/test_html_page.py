@@ -19,12 +19,12 @@ import pytest
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.harness.publishing import keep
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import EXIT_CODES
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.html.page import SCRIPTS
 from splitbrain.reports.html.shell import bundle_scripts
 from splitbrain.reports.story import StorySources, build_story
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.verdict import EXIT_CODES
 from tests.support import ROOT
 from tests.support.made_runs import (
     Anomaly,

@@ -8,11 +8,11 @@ from msgspec.structs import replace
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op
 from splitbrain.harness.judging.deviations import find_deviations
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.publishing.stories import build_story_within
+from splitbrain.history import Header, History
+from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 
 NODES = ("n1", "n2", "n3")
 

@@ -1,7 +1,7 @@
 """What a story says about a fault."""
 
-from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.story.faults import describe_fault_start
+from splitbrain.verdicts.result import FaultEvidence
 
 
 def describe_power_failure(*phrases):

@@ -11,17 +11,17 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.suites import suite_of
-from splitbrain.harness.verdicts.result import FaultEvidence
+from splitbrain.history import Header, History
+from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.reports.html.picture import draw_story as draw_for_page
 from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.story.logs import COMMON_EVENTS, LogEvent, Origin, find_seen_leaders, read_events
 from splitbrain.reports.story.nodes import build_node_rows
 from splitbrain.reports.story.picture import draw_story
 from splitbrain.reports.story.structure import LogLine
+from splitbrain.verdicts.result import FaultEvidence
 from tests.support.made_runs import MS, SECOND
 
 

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import NEMESIS, Op
 from splitbrain.reports.story.skew import read_node_clocks
 
 SECOND = 1_000_000_000

@@ -12,17 +12,15 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Sequential
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.servers import KILLED_TO_LIFT, Limit, Overrun
 from splitbrain.harness.judging.findings import with_findings
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.suites import suite_of
-from splitbrain.harness.promises.explain import RunPromises
-from splitbrain.harness.promises.table import Break, PromiseTable, stale_reads
-from splitbrain.harness.verdicts.anomalies import merge_symptoms
-from splitbrain.harness.verdicts.result import FaultEvidence, Result
+from splitbrain.history import Header, History
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.servers import KILLED_TO_LIFT, Limit, Overrun
+from splitbrain.promises.explain import RunPromises
+from splitbrain.promises.table import Break, PromiseTable, stale_reads
 from splitbrain.reports.story import Story, StorySources, build_story
 from splitbrain.reports.story.calls import read_call
 from splitbrain.reports.story.groups import group_anomalies, with_counterexample
@@ -34,6 +32,8 @@ from splitbrain.reports.terminal.report import format_story
 from splitbrain.system_under_test.leader_follower.promises import PROMISES
 from splitbrain.system_under_test.leader_follower.system import EVENTS
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
+from splitbrain.verdicts.anomalies import merge_symptoms
+from splitbrain.verdicts.result import FaultEvidence, Result
 from tests.support.made_runs import MS, SECOND
 
 Operation = tuple[int, str, Any, Any, str]

@@ -12,11 +12,11 @@ import msgspec
 import pytest
 from rich.console import Console
 
-from splitbrain.harness.history.op import NEMESIS
-from splitbrain.harness.history.upgrades import make_upgrade_event
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import Service
 from splitbrain.harness.publishing.terminal import following_logs
+from splitbrain.history.op import NEMESIS
+from splitbrain.history.upgrades import make_upgrade_event
+from splitbrain.plan import Plan
+from splitbrain.plan.plan import Service
 from splitbrain.reports.terminal.console import EscapingConsole
 from splitbrain.reports.terminal.live import PHASES, LivePanel
 from tests.support.made_runs import MS, SECOND, Op, busy_history

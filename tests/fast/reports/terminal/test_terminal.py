@@ -14,11 +14,11 @@ from rich.console import Console
 
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
-from splitbrain.harness.verdicts.verdict import Outcome
 from splitbrain.reports.story import Story, StorySources, build_story
 from splitbrain.reports.story.picture import draw_run, draw_story
 from splitbrain.reports.story.structure import GuaranteeRow, LogLine, Moment, NodeRow, RoleSpan, StoryOperation
 from splitbrain.reports.terminal.report import LINES_MAX, format_story, print_verdict
+from splitbrain.verdicts.verdict import Outcome
 from tests.support.made_runs import (
     MS,
     Counts,

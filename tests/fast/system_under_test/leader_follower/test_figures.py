@@ -1,9 +1,9 @@
 """The figures of one run, from a history small enough to count by hand."""
 
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.verdicts.result import Counts, Result
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.verdicts.result import Counts, Result
+from splitbrain.verdicts.verdict import Verdict
 from tests.support.figures import measure
 from tests.support.made_runs import about
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import splitbrain.system_under_test.leader_follower as store
-from splitbrain.harness.base import registry
+from splitbrain.base import registry
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
 from splitbrain.system_under_test.leader_follower.configuration import Configuration

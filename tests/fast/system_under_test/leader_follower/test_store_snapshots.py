@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.environments.simulation.disk import SimDisk
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.randomness.streams import Random
 from splitbrain.system_under_test.leader_follower.core.log import Log
 from splitbrain.system_under_test.leader_follower.core.messages import Entry, Snapshot
 from splitbrain.system_under_test.leader_follower.server.state_files import load_snapshot, save_snapshot

@@ -4,10 +4,10 @@ import dataclasses
 
 import pytest
 
-from splitbrain.harness.base.errors import SetupError
-from splitbrain.harness.interfaces.product_protocol import members_at
-from splitbrain.harness.interfaces.protocols import Cluster, Simulated
+from splitbrain.base.errors import SetupError
 from splitbrain.harness.products import System
+from splitbrain.interfaces.product_protocol import members_at
+from splitbrain.interfaces.protocols import Cluster, Simulated
 from splitbrain.system_under_test.leader_follower.configuration import Configuration
 from splitbrain.system_under_test.leader_follower.system import OPTIONS, SYSTEM, _explain_not_ready
 from tests.support import idle_time

@@ -19,9 +19,9 @@ from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Pram, ReadYourWrites, Sequential, Sessions
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.operations import INFO, NEVER, OK
-from splitbrain.harness.randomness.streams import Random as Stream
+from splitbrain.history import Header, History
+from splitbrain.history.operations import INFO, NEVER, OK
+from splitbrain.randomness.streams import Random as Stream
 from tests.support.oracle import made_structures, made_transactions
 from tests.support.oracle.made_invariants import KINDS
 from tests.support.oracle.made_objects import CASES, Maker

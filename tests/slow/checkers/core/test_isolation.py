@@ -20,9 +20,9 @@ from splitbrain.checkers.core.separate_process import check_isolated
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.models import IMPOSSIBLE
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 HISTORY = History(Header(model="register"), (Op(index=0, process=0, type="invoke", f="read"),))
 WITHOUT_LINUX = """

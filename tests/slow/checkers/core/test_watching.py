@@ -9,8 +9,8 @@ from splitbrain.checkers.core.watching import Watcher, can_watch
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import Sessions
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history import Header, History
+from splitbrain.randomness.streams import Random
 from tests.support.made_histories import Story
 from tests.support.oracle.faulty_register import register_events
 from tests.support.oracle.guarantees import SUBSETS

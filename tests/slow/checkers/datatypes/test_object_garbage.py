@@ -10,15 +10,15 @@ from splitbrain.checkers.datatypes.counter import CounterBounds
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
 from splitbrain.checkers.eventual.checker import Eventual
-from splitbrain.checkers.health.availability import Availability
-from splitbrain.checkers.health.log_pattern import LogPattern
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.models import model
 from splitbrain.checkers.transactions.bank import Bank
 from splitbrain.checkers.transactions.comments import Comments
 from splitbrain.checkers.transactions.long_fork import LongFork
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.harness.health.availability import Availability
+from splitbrain.harness.health.log_pattern import LogPattern
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 from tests.support.comparisons.structures import FAST_RULES
 from tests.support.oracle.rechecked import verify
 

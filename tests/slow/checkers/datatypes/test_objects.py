@@ -7,7 +7,7 @@ The fake objects sometimes misbehave, so that both answers are frequent.
 import pytest
 
 from splitbrain.checkers.datatypes import SetFull
-from splitbrain.harness.history import Header
+from splitbrain.history import Header
 from tests.support.comparisons.objects import BUNDLE, bundle, compare, compare_objects, judge
 from tests.support.oracle.made_objects import CASES, SEARCHED, FakeSetWithRetries
 from tests.support.oracle.objects import idempotent_holds

@@ -7,7 +7,7 @@ from random import Random
 import msgspec
 import pytest
 
-from splitbrain.harness.history import Header, History
+from splitbrain.history import Header, History
 from tests.support.comparisons.structures import KINDS, compare_fast_path, judge
 from tests.support.oracle import made_structures as made
 from tests.support.oracle import structures as oracle

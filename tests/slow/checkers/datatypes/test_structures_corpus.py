@@ -10,8 +10,8 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history.reader import read_history
+from splitbrain.verdicts.verdict import Verdict
 from tests.support.comparisons.structures import FAST_RULES
 from tests.support.oracle.rechecked import verify
 

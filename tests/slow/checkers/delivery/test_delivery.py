@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.history import Header, History
+from splitbrain.history import Header, History
 from tests.support.comparisons.delivery import MODELS, compare_with_search
 from tests.support.oracle.rechecked import verify
 from tests.support.torture import some_and_many

@@ -14,9 +14,9 @@ from splitbrain.checkers.linearizability.depth_first import Dead, search_depth_f
 from splitbrain.checkers.linearizability.frontier import search_frontier
 from splitbrain.checkers.linearizability.objects import build_objects
 from splitbrain.checkers.models import model
-from splitbrain.harness.history import History
-from splitbrain.harness.randomness.streams import Random
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.history import History
+from splitbrain.randomness.streams import Random
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, crowded_history, is_linearizable
 from tests.support.register_cases import run_to_end

@@ -12,10 +12,10 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.models import model
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Random
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.randomness.streams import Random
+from splitbrain.verdicts.verdict import Verdict
 from tests.support.oracle.sequential import OBJECTS, as_keys, random_history
 
 SEEDS = range(70_000, 70_150)

@@ -16,10 +16,10 @@ from splitbrain.checkers.linearizability.objects import build_objects
 from splitbrain.checkers.linearizability.search import search, try_simple_orders
 from splitbrain.checkers.linearizability.segments import split_into_blocks
 from splitbrain.checkers.models import model
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.operations import NEVER
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.history.operations import NEVER
+from splitbrain.randomness.streams import Random
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, is_linearizable, random_history
 from tests.support.register_cases import run_to_end

@@ -14,9 +14,9 @@ from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.objects import STATES_NAMED, build_objects
 from splitbrain.checkers.linearizability.prior_states import CALLS, PriorStateFinder
 from splitbrain.checkers.models import model
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.randomness.streams import Random
 from tests.support.oracle import made_structures as made
 from tests.support.oracle import structures as oracle
 from tests.support.oracle.sequential import OBJECTS, random_history, states_before

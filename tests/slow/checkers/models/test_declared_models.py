@@ -7,15 +7,15 @@ import sys
 
 import pytest
 
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError
 from splitbrain.checkers import models
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import main
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.validate import MODELS
 from splitbrain.harness.judging import suites
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history import Header
+from splitbrain.history.validate import MODELS
+from splitbrain.plan import Plan
 from tests.support import ROOT
 
 OFFERS = [("offer", "a", True), ("offer", "b", True)]

@@ -11,9 +11,9 @@ from splitbrain.checkers.sessions.guesses import guess_by_known_edges, guess_by_
 from splitbrain.checkers.sessions.moves import NOTHING, Moves
 from splitbrain.checkers.sessions.saturation import Saturation
 from splitbrain.checkers.sessions.sequential import OrderSearch
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.randomness.streams import Random
 from tests.support.comparisons.causal_and_sequential import compare_causal, compare_sequential, judge
 from tests.support.oracle import guarantees as oracle
 from tests.support.oracle.registers import random_events, random_shape

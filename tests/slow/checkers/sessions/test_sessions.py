@@ -10,8 +10,8 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Definition, Pram, Sessions, exact, likely_order
 from splitbrain.checkers.sessions.definition import Rules
 from splitbrain.checkers.sessions.trace import build_trace
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.verdicts.verdict import flatten_verdicts
+from splitbrain.history.op import Op
+from splitbrain.verdicts.verdict import flatten_verdicts
 from tests.support.comparisons.sessions import ORDERS, Case, compare, compare_guarantees
 from tests.support.oracle import guarantees as oracle
 from tests.support.oracle.guarantees import MR, RYW, SUBSETS

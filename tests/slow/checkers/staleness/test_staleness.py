@@ -11,7 +11,7 @@ from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.staleness.missed import FinishedWrites, ReadsToJudge, count_missed
 from splitbrain.checkers.staleness.samples import collect_samples
 from splitbrain.checkers.staleness.zones import KeyOperations, KeyZones
-from splitbrain.harness.history import Header, History
+from splitbrain.history import Header, History
 from tests.support.comparisons.staleness import compare_staleness
 from tests.support.oracle import staleness as oracle
 from tests.support.oracle.guarantees import Case

@@ -5,7 +5,7 @@ from collections import Counter
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.transactions.durability import DurableAppends
-from splitbrain.harness.history import Header, History
+from splitbrain.history import Header, History
 from tests.support.oracle.durable_appends import Cluster, judge_appends
 from tests.support.torture import some_and_many
 

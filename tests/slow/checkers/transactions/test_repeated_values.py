@@ -11,8 +11,8 @@ from splitbrain.checkers.certificates.transaction_levels import LEVELS
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions, checker, window, witness
 from splitbrain.checkers.transactions.window import EVERY, WINDOW
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 from tests.support.comparisons.repeated_values import compare_items, compare_ranges, judge
 from tests.support.oracle import repeated_values as oracle
 from tests.support.oracle.made_registers import initial_for, made

@@ -15,8 +15,8 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions, checker
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 from tests.support.oracle import repeated_values as oracle
 from tests.support.oracle.made_registers import initial_for, made
 from tests.support.torture import some_and_many

@@ -12,12 +12,12 @@ from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.checkers.transactions import Transactions, clingo_search, conditions, registers, window
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.table import tabulate_history
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.verdicts.anomalies import find_kind
-from splitbrain.harness.verdicts.guarantees import BY_NAME, LEVELS
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
 from splitbrain.reports.story.examples import choose_example
 from splitbrain.reports.story.links import name_transactions
+from splitbrain.verdicts.anomalies import find_kind
+from splitbrain.verdicts.guarantees import BY_NAME, LEVELS
 from tests.support.oracle.rechecked import verify
 
 HEADER = Header(splitbrain=1, model="transactions")

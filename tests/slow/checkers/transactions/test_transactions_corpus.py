@@ -14,9 +14,9 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.history import History
-from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.history import History
+from splitbrain.history.reader import read_history
+from splitbrain.verdicts.verdict import Verdict
 from tests.support.oracle.rechecked import verify
 
 pytestmark = pytest.mark.corpus

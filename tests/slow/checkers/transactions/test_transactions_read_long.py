@@ -8,9 +8,9 @@ import msgspec
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.reader import read_history
+from splitbrain.history import Header
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.reader import read_history
 from tests.support.oracle.made_transactions import made
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.transactions import JUDGES

@@ -17,7 +17,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from splitbrain.harness.base import output, shutdown
+from splitbrain.base import output, shutdown
 from splitbrain.harness.campaigns.cases import Case
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import run_campaign

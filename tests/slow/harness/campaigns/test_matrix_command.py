@@ -9,8 +9,8 @@ import pytest
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.night import matrix as rows
 from splitbrain.harness.cli import main
-from splitbrain.harness.promises.table import Promise
 from splitbrain.harness.runs.resolve import select
+from splitbrain.promises.table import Promise
 from tests.support.campaigns import make_cases_here, make_here
 
 FEW = ("--runs", "1", "--time-limit", "3")

@@ -11,7 +11,7 @@ import pytest
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.files import digest_of
+from splitbrain.history.files import digest_of
 from tests.support.campaigns import make_cases_here
 
 NIGHT = """

@@ -18,8 +18,8 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import ATTEMPTS, run_campaign
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.files import digest_of
-from splitbrain.harness.plan import Plan
+from splitbrain.history.files import digest_of
+from splitbrain.plan import Plan
 from tests.support import ROOT
 from tests.support.campaigns import Listed, Probe, is_running
 

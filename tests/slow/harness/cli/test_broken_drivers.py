@@ -4,7 +4,7 @@ import os
 import subprocess
 import sys
 
-from splitbrain.harness.base import registry
+from splitbrain.base import registry
 
 BROKEN = {
     "confluent_kafka": "raise OSError('librdkafka.so: cannot open shared object file')",

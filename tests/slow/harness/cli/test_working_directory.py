@@ -7,11 +7,11 @@ import sys
 from pathlib import Path
 
 SHORT_RUN = ["--nodes", "3", "--nemesis", "none", "--time-limit", "0.5", "--quiet-period", "0.2", "--seed", "1"]
-POOL = """from splitbrain.harness.base.workers import open_pool
+POOL = """from splitbrain.base.workers import open_pool
 with open_pool(1) as pool:
     assert pool.submit(abs, -1).result() == 1
 """
-FULL_DISK = """from splitbrain.harness.base.errors import StoreError
+FULL_DISK = """from splitbrain.base.errors import StoreError
 from splitbrain.harness.publishing import keep
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 def fail(*_):

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError
+from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments import ssh_connection as ssh
 from tests.support.ssh_server import Server, serving
 

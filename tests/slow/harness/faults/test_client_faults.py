@@ -12,12 +12,12 @@ from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.client_proxy import ClientProxy
 from splitbrain.harness.faults.fault import FaultContext
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.product_protocol import LOOPBACK, is_listening
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault
-from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.op import Op
+from splitbrain.interfaces.product_protocol import LOOPBACK, is_listening
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault
+from splitbrain.randomness.streams import Streams
 
 LIMIT_S = 60
 

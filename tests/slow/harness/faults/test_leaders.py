@@ -7,12 +7,12 @@ import pytest
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.faults.leaders import Leaders, choose_hub
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.interfaces.protocols import Cluster, Traffic
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.interfaces.protocols import Cluster, Traffic
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault
 from tests.support import idle_time
 from tests.support.memory_nodes import MemoryNodes
 

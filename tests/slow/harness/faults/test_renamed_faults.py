@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.faults.catalogue import available_faults, usable_faults
-from splitbrain.harness.interfaces.environment_kind import find_environment
+from splitbrain.interfaces.environment_kind import find_environment
 from tests.support.renamed_faults import compare_judgements, compare_runs, record_damaged_run
 
 ALL = set(usable_faults())

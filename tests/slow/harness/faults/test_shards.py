@@ -5,20 +5,20 @@ import random
 
 import pytest
 
+from splitbrain.generator.context import ThreadContext
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.schedule.script import FaultScript, FaultState
 from splitbrain.harness.faults.shards import Shards
-from splitbrain.harness.generator.context import ThreadContext
-from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.harness.history.profile import learn_profile
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.history.profile import learn_profile
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault
 from tests.support import idle_time
 from tests.support.memory_nodes import MemoryNodes
 

@@ -19,8 +19,8 @@ from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.harness.publishing.stories import build_run_story, complete_result
 from splitbrain.harness.runs.promises import promises_of
 from splitbrain.harness.runs.read_back import read_and_judge
-from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.story import StorySources, build_story
+from splitbrain.verdicts.result import Result
 from tests.support.second_names import rename_kind, to_first_names
 
 STALE_ETCD = "etcd --read serializable"

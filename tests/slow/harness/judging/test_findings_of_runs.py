@@ -19,8 +19,8 @@ from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.harness.publishing.stories import build_run_story
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.promises import promises_of
-from splitbrain.harness.verdicts.anomalies import list_anomalies
-from splitbrain.harness.verdicts.result import Result
+from splitbrain.verdicts.anomalies import list_anomalies
+from splitbrain.verdicts.result import Result
 from tests.support import ROOT, documents
 from tests.support.second_names import PREFIX, Renaming, to_first_names
 

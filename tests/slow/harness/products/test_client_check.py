@@ -15,10 +15,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from splitbrain.harness.base import registry
+from splitbrain.base import registry
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.files import read_content
 from splitbrain.harness.products.client_check import ClientCheck
+from splitbrain.history.files import read_content
 from splitbrain.workloads.starters import format_starter
 
 CLIENT = """

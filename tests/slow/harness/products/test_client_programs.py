@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_program import ProgramAnswer, complete, lacks_result
 from splitbrain.harness.products.client_programs import ClientPrograms, ProgramClient
+from splitbrain.history.op import Op
+from splitbrain.plan import Plan
 from splitbrain.workloads.protocol import Workload
 from tests.support import idle_time
 from tests.support.clusters import ClusterAt

@@ -11,8 +11,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from splitbrain.harness.interfaces.product_protocol import Address
 from splitbrain.harness.products import JsonStream, open_http, request_json
+from splitbrain.interfaces.product_protocol import Address
 
 PATIENCE_S = 120
 

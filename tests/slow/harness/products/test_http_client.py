@@ -14,13 +14,13 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from splitbrain.harness.base.errors import SetupError
+from splitbrain.base.errors import SetupError
 from splitbrain.harness.cli import main
 from splitbrain.harness.environments.running.environment import RunningCluster
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.products import http_client
 from splitbrain.harness.products.http import open_pool, send_request
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.op import Op
 
 REGISTER = {
     "http_read": "GET /{key} -> value",

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from splitbrain.harness.history.op import Op
+from splitbrain.history.op import Op
 from tests.support.key_value_product import Table, invoke_all
 
 

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.errors import SetupError, UsageError
+from splitbrain.base.errors import SetupError, UsageError
 from splitbrain.harness.cli.plan_arguments import parse, parse_fields
-from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.products.client_programs import ProgramClient
 from splitbrain.harness.products.own_server import SYSTEM, fill_in
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.interfaces.product_protocol import members_at
 from tests.support.clusters import ClusterAt
 
 pytestmark = pytest.mark.real_time
@@ -91,7 +91,7 @@ def test_a_cluster_that_is_not_ready_says_why(words, message):
 
 
 def test_a_long_wait_is_explained_once(monkeypatch, tmp_path, caplog):
-    monkeypatch.setattr("splitbrain.harness.interfaces.system.SILENT_S", 0)
+    monkeypatch.setattr("splitbrain.interfaces.system.SILENT_S", 0)
     monkeypatch.chdir(tmp_path)
     third_time = "echo >> {node}; test $(wc -l < {node}) = 3"
     cluster = ClusterAt(ADDRESSES, members=members_at(ADDRESSES, {}))

@@ -13,12 +13,12 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError, SetupError
-from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.interfaces.product_protocol import Address, Image, Members
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.products import Status, System, apt, go_module
 from splitbrain.harness.runs.client_logs import logging_to
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.interfaces.product_protocol import Address, Image, Members
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.kafka import Kafka
 from splitbrain.system_under_test.leader_follower.system import SYSTEM as STORE
@@ -30,7 +30,7 @@ pytestmark = pytest.mark.real_time
 @pytest.fixture(autouse=True)
 def long_status_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """`status` runs on a thread, which may start late on a busy machine."""
-    monkeypatch.setattr("splitbrain.harness.interfaces.system.STATUS_S", 120)
+    monkeypatch.setattr("splitbrain.interfaces.system.STATUS_S", 120)
 
 
 class FakeProduct(System):

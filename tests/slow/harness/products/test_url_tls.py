@@ -11,15 +11,15 @@ from socketserver import ThreadingTCPServer
 
 import pytest
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.blocking_calls import call
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base import registry
+from splitbrain.base.blocking_calls import call
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.faults.client_proxy import ClientProxy
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_urls import find_url_clients
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.op import Op
+from splitbrain.plan import Plan
 from splitbrain.system_under_test.by_url import kafka, mongodb
 
 GOOD = {"good"}

@@ -6,7 +6,7 @@ from types import ModuleType
 
 import pytest
 
-from splitbrain.harness.base import commands
+from splitbrain.base import commands
 from splitbrain.harness.cli import main
 from splitbrain.harness.publishing.keep import write_reports
 from splitbrain.harness.publishing.pages import current_versions

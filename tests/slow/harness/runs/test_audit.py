@@ -8,18 +8,18 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from splitbrain.checkers.health.replicas import check_replicas, find_gaps
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.history.servers import Servers
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
-from splitbrain.harness.interfaces.product_protocol import Digest
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
+from splitbrain.harness.health.replicas import check_replicas, find_gaps
 from splitbrain.harness.runs.audit import CONFIRM_S, HOLD_S, Auditor
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.replicas import FIRST_MARK
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.recorder import Recorder
+from splitbrain.history.servers import Servers
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.interfaces.product_protocol import Digest
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.core import reads
 from splitbrain.system_under_test.leader_follower.core.store import StateMachine
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower

@@ -7,20 +7,20 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from splitbrain.base.errors import InfrastructureError, SetupError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import create_run
-from splitbrain.harness.base.errors import InfrastructureError, SetupError
-from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NOT_WELL, READS_CUT
-from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.history.servers import ServerExit
-from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.run_facts import RunFacts, read_servers
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.observer import Observer
+from splitbrain.history.op import FINAL_READS, INTERRUPTED, NOT_WELL, READS_CUT
+from splitbrain.history.reader import read_history
+from splitbrain.history.servers import ServerExit
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
 from splitbrain.workloads.register import WORKLOAD
 from tests.support import idle_time
 

@@ -3,13 +3,13 @@
 import msgspec
 import pytest
 
-from splitbrain.harness.base import registry
+from splitbrain.base import registry
 from splitbrain.harness.cli.listing import find_workloads
-from splitbrain.harness.plan.flags import FLAGS
-from splitbrain.harness.plan.plan import FAULT_FIELDS, merge_fields
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored
 from splitbrain.harness.runs.resolve import resolve, select
+from splitbrain.plan.flags import FLAGS
+from splitbrain.plan.plan import FAULT_FIELDS, merge_fields
 
 SHORT = {"nodes": 3, "seed": 1, "rate": 100.0, "time_limit_s": 0.6, "quiet_s": 0.1, "nemesis": []}
 FAULTY = SHORT | {"nemesis": ["partition", "power"], "target": "leader", "time_limit_s": 2.5, "rate": 40.0}

@@ -13,11 +13,11 @@ from splitbrain.harness.campaigns.hunt.single_faults import (
     with_overlapping_faults,
     with_reference_fault,
 )
-from splitbrain.harness.history.op import LEADER_SEEN
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault, Trigger
-from splitbrain.harness.randomness.moments import format_memory
 from splitbrain.harness.shrink.failure import locate_anomaly
+from splitbrain.history.op import LEADER_SEEN
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault, Trigger
+from splitbrain.randomness.moments import format_memory
 from tests.support.planted_bugs import build_plan
 
 SHORT = ("cuts and kills", "power cuts", "locks", "sessions", "leases, clocks")

@@ -5,22 +5,22 @@ import shlex
 
 import pytest
 
+from splitbrain.base.errors import PlanError
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.health.exits import check_servers
-from splitbrain.checkers.health.log_pattern import LogPattern
-from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli.plan_arguments import parse
-from splitbrain.harness.history import History
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.servers import NOT_LISTENING, Overrun, ServerExit, Servers
-from splitbrain.harness.interfaces.lifecycle import OPTIONS, Lifecycle
+from splitbrain.harness.health.exits import check_servers
+from splitbrain.harness.health.log_pattern import LogPattern
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.run_facts import RunFacts
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history import History
+from splitbrain.history.header import Header
+from splitbrain.history.servers import NOT_LISTENING, Overrun, ServerExit, Servers
+from splitbrain.interfaces.lifecycle import OPTIONS, Lifecycle
+from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 
 SHORT = {"nodes": 3, "concurrency": 2, "rate": 20.0, "time_limit_s": 4.0, "quiet_s": 0.2}

@@ -9,11 +9,11 @@ from typing import Any, NamedTuple
 import pytest
 
 from splitbrain import Plan, resolve, run_plan
+from splitbrain.base import registry
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.files import digest_of
-from splitbrain.harness.plan.plan import merge_fields
+from splitbrain.history.files import digest_of
+from splitbrain.plan.plan import merge_fields
 
 BASE = {
     "nodes": 3,

@@ -5,21 +5,21 @@ import os
 
 import pytest
 
+from splitbrain.base.errors import InfrastructureError, PlanError
+from splitbrain.base.ledger import Ledger
+from splitbrain.base.shell import ShellCommand
 from splitbrain.harness.archive import trust
-from splitbrain.harness.base.errors import InfrastructureError, PlanError
-from splitbrain.harness.base.ledger import Ledger
-from splitbrain.harness.base.shell import ShellCommand
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import build_plan
-from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.harness.verdicts.result import FaultEvidence
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.plan import Plan
+from splitbrain.plan.plan import build_plan
+from splitbrain.plan.script import PlannedFault
 from splitbrain.reports.story.faults import describe_fault_start
+from splitbrain.verdicts.result import FaultEvidence
 from tests.support.leftovers import remove_leftovers
 
 MARK = {"inject": "touch {node}", "lift": "rm -f {node}", "prove": "test -e {node}"}
@@ -209,7 +209,7 @@ def test_a_killed_injection_that_takes_effect_later_is_lifted_again(tmp_path, mo
         waits.append(seconds)
         (tmp_path / "n2").touch()
 
-    monkeypatch.setattr("splitbrain.harness.base.clock.sleep_s", take_effect)
+    monkeypatch.setattr("splitbrain.base.clock.sleep_s", take_effect)
     assert remove_leftovers("marks") == ["fault mark, of the run marks"]
     assert len(waits) == 1
     assert not (tmp_path / "n2").exists()

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.files import read_content
+from splitbrain.history.files import read_content
 
 CLIENT = """
 import json, sys

@@ -5,7 +5,7 @@ These tests start a process, open a socket or take long; the others are in tests
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.cli import plan_arguments
 
 

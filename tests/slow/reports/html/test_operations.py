@@ -18,7 +18,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from splitbrain.harness.history.operations import OK
+from splitbrain.history.operations import OK
 from splitbrain.reports.html.operations import BINS, RUNNING, SLICES, pack_operations, select_rows
 from splitbrain.reports.html.packing import Blobs
 from tests.support.made_runs import MS, Header, History, Op, busy_history, in_order, stale_history

@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.history import Header, History
+from splitbrain.history.op import Op
+from splitbrain.randomness.streams import Random
 from splitbrain.reports.story.examples import find_missed_writes
 from tests.support.oracle.linearizability import linearizable
 from tests.support.oracle.registers import random_events, random_shape

@@ -11,11 +11,11 @@ import pytest
 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.cli import main
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing.keep import write_result
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, BugSetting
 from tests.support.planted_bugs import build_plan
 from tests.support.story_facts import find_false_claims

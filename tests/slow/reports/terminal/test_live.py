@@ -7,7 +7,7 @@ import time
 
 from rich.console import Console
 
-from splitbrain.harness.plan import Plan
+from splitbrain.plan import Plan
 from splitbrain.reports.terminal.live import LivePanel
 from tests.support.made_runs import SECOND, busy_history
 

@@ -13,8 +13,8 @@ import pytest
 from splitbrain import run_plan
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.harness.verdicts.verdict import flatten_verdicts
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
+from splitbrain.verdicts.verdict import flatten_verdicts
 from tests.support import ROOT
 from tests.support.planted_bugs import build_plan
 from tests.support.torture import many

@@ -9,7 +9,7 @@ import json
 import pytest
 
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.files import read_content
+from splitbrain.history.files import read_content
 from tests.support.torture import gate_or_torture, many
 
 FAST = ("--nodes", "3", "--interval", "1", "--duration", "1.5")

@@ -10,10 +10,10 @@ import sys
 
 import pytest
 
-from splitbrain.harness.base.errors import SetupError
+from splitbrain.base.errors import SetupError
 from splitbrain.harness.environments.disk import RealDisk
-from splitbrain.harness.interfaces.product_protocol import members_at
-from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.interfaces.product_protocol import members_at
+from splitbrain.interfaces.protocols import Cluster
 from splitbrain.system_under_test.leader_follower.connection import ClientConnection, ConnectionLost
 from splitbrain.system_under_test.leader_follower.core.objects import OBJECT_BYTES_MAX
 from splitbrain.system_under_test.leader_follower.server.wal import CorruptLog

@@ -11,9 +11,9 @@ import pytest
 
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.local.environment import LocalEnvironment
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS
-from splitbrain.harness.plan.script import Trigger
 from splitbrain.harness.products import Start
+from splitbrain.interfaces.protocols import CRASH_POINTS
+from splitbrain.plan.script import Trigger
 from tests.support.containers import OPTIONS, Up
 from tests.support.counting_system import CountingSystem
 

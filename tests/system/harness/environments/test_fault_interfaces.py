@@ -13,8 +13,8 @@ import pytest
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.ssh.environment import SshEnvironment
-from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import Cluster, LinkShape, ShapesLinks
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.protocols import Cluster, LinkShape, ShapesLinks
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.somebodys_machines import somebodys_machines
 

@@ -19,9 +19,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from splitbrain.base.ledger import LedgerEntry
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.ledger import LedgerEntry
-from splitbrain.harness.history.reader import read_history
+from splitbrain.history.reader import read_history
 from tests.support.containers import made_by
 
 SPLITBRAIN = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())"]

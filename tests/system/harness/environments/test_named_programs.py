@@ -16,13 +16,13 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base.errors import RemoteError
+from splitbrain.base.errors import RemoteError
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.local.environment import LocalEnvironment
 from splitbrain.harness.environments.local.namespaces import UNSHARE
 from splitbrain.harness.environments.ssh.environment import SshEnvironment
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.products import Node
+from splitbrain.plan import Plan
 from tests.support import ROOT
 from tests.support.containers import Up, eventually
 from tests.support.oracle.single_faults import SingleFaults

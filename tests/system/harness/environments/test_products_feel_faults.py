@@ -21,16 +21,16 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base.errors import SetupError
+from splitbrain.base.errors import SetupError
 from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.local.environment import LocalEnvironment
 from splitbrain.harness.environments.ssh.environment import SshEnvironment
 from splitbrain.harness.faults.catalogue import general_faults
-from splitbrain.harness.interfaces.protocols import BreaksDisks, CutsPorts
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.products import Members, Node, Recipe, Start, Status, System
 from splitbrain.harness.runs.default_faults import CLIENT_KINDS
+from splitbrain.interfaces.protocols import BreaksDisks, CutsPorts
+from splitbrain.plan import Plan
 from tests.support import ROOT
 from tests.support.containers import NODES, Up, engine, eventually
 from tests.support.oracle.single_faults import SingleFaults

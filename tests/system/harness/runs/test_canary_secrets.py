@@ -15,7 +15,7 @@ import pytest
 
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
-from splitbrain.harness.history.files import read_content
+from splitbrain.history.files import read_content
 from tests.support import ROOT
 
 SERVER = ROOT / "tests" / "support" / "echo_server.py"

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.history.files import read_content
+from splitbrain.history.files import read_content
 
 COMMAND = (sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())")
 PLAN = ("--on", "local", "--nemesis", "none", "--time-limit", "300")

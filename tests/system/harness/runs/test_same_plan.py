@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.reader import read_history
+from splitbrain.history.op import Op
+from splitbrain.history.reader import read_history
 from tests.support import ROOT
 from tests.support.fault_evidence import assert_faults_are_proven
 from tests.support.somebodys_machines import somebodys_machines

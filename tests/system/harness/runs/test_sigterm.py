@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.history.reader import read_history
+from splitbrain.history.reader import read_history
 
 pytestmark = pytest.mark.real_time
 

@@ -11,8 +11,8 @@ import pytest
 
 from splitbrain.harness import cli
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Cluster
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.containers import made_by
 from tests.support.fault_evidence import assert_faults_are_proven

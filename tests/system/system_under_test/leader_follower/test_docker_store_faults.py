@@ -16,11 +16,11 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness import cli
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.plan import Plan
+from splitbrain.history.header import Header
+from splitbrain.history.history import History
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.containers import made_by
 from tests.support.fault_evidence import assert_faults_are_proven

@@ -13,8 +13,8 @@ from splitbrain.harness.campaigns.hunt.single_faults import (
     with_overlapping_faults,
     with_reference_fault,
 )
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.plan import Plan
+from splitbrain.randomness.streams import Streams
 
 KINDS = ("kill", "partition")
 

@@ -12,13 +12,13 @@ from splitbrain.harness.campaigns.hunt.rounds import BrokenPromise, Draw, RoundF
 from splitbrain.harness.campaigns.hunt.states import LAGGED, SENT_SNAPSHOT, ReachedStates, find_states, name_crash
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.faults.schedule.episodes import LAG_WRITES, draw_episodes, find_episode
-from splitbrain.harness.history.profile import Profile
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import FileOperation
-from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.profile import Profile
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.plan.script import FileOperation
+from splitbrain.randomness.streams import Streams
 
 KINDS = ("kill", "power")
 EPISODES = ("cut-leader", "kill-all", "kill-in-catch-up", "stop", "etcd-defragment")

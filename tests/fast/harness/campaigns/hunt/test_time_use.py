@@ -4,7 +4,7 @@ from concurrent.futures import Executor, Future
 
 import pytest
 
-from splitbrain.harness.base import clock
+from splitbrain.base import clock
 from splitbrain.harness.campaigns import runner
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.headroom import JobRange
@@ -12,7 +12,7 @@ from splitbrain.harness.campaigns.hunt import campaign
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.hunt.rounds import RoundFacts
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
-from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.history.op import NEMESIS, Op
 from splitbrain.reports.terminal.hunt import format_summary
 from tests.support.campaigns import workers_here
 

@@ -9,7 +9,7 @@ import pytest
 from splitbrain.harness.campaigns.night.known_anomalies import KnownAnomaly, read_entries
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.faults.catalogue import validate_names
-from splitbrain.harness.plan import Plan
+from splitbrain.plan import Plan
 from tests.support.any_machine import pretend_docker_works
 
 ENTRIES = read_entries()

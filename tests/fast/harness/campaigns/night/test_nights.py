@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError, UsageError
+from splitbrain.base.errors import PlanError, UsageError
 from splitbrain.harness.campaigns.night.campaign import Night
 from splitbrain.harness.campaigns.night.file import SEEDS_A_NIGHT, first_seed, read_night
 from splitbrain.harness.campaigns.options import WHOLE, Shard

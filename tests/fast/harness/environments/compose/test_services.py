@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError, UsageError
+from splitbrain.base.errors import PlanError, UsageError
 from splitbrain.harness.cli.subject import find_subject
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
 from splitbrain.harness.environments.compose.services import ServiceSelection, choose_network, get_service_name
 from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.schedule.episodes import list_feasible
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import Service, read_fields
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.testing.cluster import DrivenCluster
+from splitbrain.plan import Plan
+from splitbrain.plan.plan import Service, read_fields
 from tests.support import ROOT
 
 

@@ -9,14 +9,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError
+from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import IptablesNet, parse_reply_numbers, parse_round_trips
 from splitbrain.harness.environments.docker.rules import LinkFaults, format_rules
 from splitbrain.harness.environments.ssh.node import SshNode
 from splitbrain.harness.environments.supervised import NodeProcesses
-from splitbrain.harness.interfaces.protocols import LinkShape
 from splitbrain.harness.products import Start, System
+from splitbrain.interfaces.protocols import LinkShape
 from tests.support import idle_time
 from tests.support.memory_nodes import MemoryNodes
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.host import ContainerOnHost
 from splitbrain.harness.environments.docker.node_image import capture, disk_tool, process_clocks, sync_faults
 from splitbrain.harness.environments.docker.node_image.link_queue import LinkShaper, encode_attribute, parse_attributes

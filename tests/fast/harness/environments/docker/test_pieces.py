@@ -14,8 +14,8 @@ from typing import Any
 import docker.errors
 import pytest
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import InfrastructureError, PlanError
+from splitbrain.base import registry
+from splitbrain.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.environments.docker import images, leftovers, node_image, owner
 from splitbrain.harness.environments.docker.cluster import LOG_BYTES_MAX, DockerCluster, unpack_logs
 from splitbrain.harness.environments.docker.engine import connect, format_error

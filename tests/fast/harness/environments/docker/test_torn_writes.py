@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from splitbrain.harness.environments.docker.torn_writes import PAGE_BYTES, SECTOR_BYTES, choose_kept_pieces
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.randomness.streams import Random
 
 
 def tear(durable: bytes, written: bytes, seed: int) -> bytes:

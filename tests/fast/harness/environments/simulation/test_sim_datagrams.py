@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from splitbrain.harness.interfaces.protocols import LinkShape
+from splitbrain.interfaces.protocols import LinkShape
 from tests.support.little import run, simulate
 
 

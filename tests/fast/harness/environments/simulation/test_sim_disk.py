@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from splitbrain.harness.environments.simulation.disk import SimDisk
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.randomness.streams import Random, Streams
+from splitbrain.randomness.streams import Random, Streams
 
 SEEDS = range(200)
 PREFIX = World(survivors="prefix")

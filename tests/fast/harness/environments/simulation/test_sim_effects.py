@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.interfaces.protocols import ObservesNodes
+from splitbrain.interfaces.protocols import ObservesNodes
 from tests.support.little import ProgramSystem, ask, simulate
 
 STEPS = ("append", "append done", "sync", "sync done", "rename", "rename done", "send", "sent")

@@ -5,9 +5,9 @@ import gc
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.interfaces.protocols import CAPABILITIES
+from splitbrain.interfaces.protocols import CAPABILITIES
 from tests.support.little import ProgramSystem, ask, echo
 
 

@@ -8,8 +8,8 @@ import pytest
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.link import make_delay_sampler
 from splitbrain.harness.environments.simulation.world import DelayDistribution, World
-from splitbrain.harness.interfaces.protocols import ClogsLinks, CutsPorts, LinkShape, ShapesLinks
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.interfaces.protocols import ClogsLinks, CutsPorts, LinkShape, ShapesLinks
+from splitbrain.randomness.streams import Streams
 from tests.support.little import ProgramSystem, ask, echo, simulate
 
 FORWARD = ("n1", "n2")

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.refusals import DeadlockError, RefusedCallError, SimulationError
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.randomness.streams import Streams
 from tests.support.little import run
 
 

@@ -5,11 +5,11 @@ import itertools
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.world import DelayDistribution, World, read_world
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.randomness.streams import Streams
 from tests.support.little import ProgramSystem, ask, echo
 
 

@@ -7,10 +7,10 @@ import math
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.interfaces.protocols import (
+from splitbrain.interfaces.protocols import (
     BreaksDisks,
     DriftsClocks,
     LimitsProcesses,

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.base.errors import UsageError
 from splitbrain.harness.environments.ssh.environment import SshEnvironment, build_ssh_settings, list_machines
 from splitbrain.harness.environments.ssh.machines import SshMachine, key_by_name, parse_machine, read_machines
 

@@ -5,20 +5,20 @@ from dataclasses import dataclass, field
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.generator.context import ThreadContext
 from splitbrain.harness.faults.schedule.episodes import EPISODES, draw_episodes, list_feasible
 from splitbrain.harness.faults.schedule.pacing import RESTED_WRITES
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.validation import check_lists
-from splitbrain.harness.generator.context import ThreadContext
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.harness.history.profile import Profile, learn_profile
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault, Trigger
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.history.profile import Profile, learn_profile
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault, Trigger
+from splitbrain.randomness.streams import Streams
 
 TICK_NS = 100_000_000
 ALL_KINDS = sorted(set().union(*(episode.kinds for episode in EPISODES.values())))

@@ -2,13 +2,13 @@
 
 import pytest
 
+from splitbrain.generator import any_, clients, repeat, stagger, time_limit
+from splitbrain.generator.simulate import simulate
 from splitbrain.harness.faults.schedule.overtime import WithOvertime
 from splitbrain.harness.faults.schedule.script import FaultScript
-from splitbrain.harness.generator import any_, clients, repeat, stagger, time_limit
-from splitbrain.harness.generator.simulate import simulate
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
-from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.plan.script import PlannedFault
 
 SECOND_NS = 1_000_000_000
 FAULTS = [PlannedFault(kind="kill", at_s=1.0, duration_s=2.0), PlannedFault(kind="pause", at_s=5.0, duration_s=3.0)]

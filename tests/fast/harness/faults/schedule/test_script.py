@@ -3,16 +3,16 @@
 import pytest
 
 from splitbrain import run_plan
+from splitbrain.generator import any_, clients, nemesis, time_limit
+from splitbrain.generator.simulate import quick, simulate
 from splitbrain.harness.faults.schedule.operations import ClientScript
 from splitbrain.harness.faults.schedule.sampling import draw_faults
 from splitbrain.harness.faults.schedule.script import TRIGGERED, FaultScript
-from splitbrain.harness.generator import any_, clients, nemesis, time_limit
-from splitbrain.harness.generator.simulate import quick, simulate
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.interfaces.lifecycle import Lifecycle
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault, PlannedOp, Trigger
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault, PlannedOp, Trigger
+from splitbrain.randomness.streams import Streams
 
 
 def build_script(faults, elect_s=5.0, **options):

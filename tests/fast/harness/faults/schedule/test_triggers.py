@@ -2,10 +2,10 @@
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.schedule.triggers import TriggerWatch, check_triggers
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan.script import PlannedFault, Trigger
+from splitbrain.history.op import Op
+from splitbrain.plan.script import PlannedFault, Trigger
 
 EVENTS = {"elected": "^leader of"}
 

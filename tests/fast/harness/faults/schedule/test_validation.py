@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.schedule.validation import check_programs, check_targets
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault
 
 AIMED = (
     Plan(workload="register", nemesis=("kill",), target="lock-holder"),

@@ -5,8 +5,8 @@ from collections import Counter
 
 import pytest
 
-from splitbrain.harness.base.errors import SplitbrainError, StoreError
-from splitbrain.harness.generator import (
+from splitbrain.base.errors import SplitbrainError, StoreError
+from splitbrain.generator import (
     any_,
     clients,
     limit,
@@ -17,13 +17,13 @@ from splitbrain.harness.generator import (
     sleep,
     stagger,
 )
-from splitbrain.harness.generator.protocol import BUSY
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.operations import pair
-from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.randomness.streams import Streams
+from splitbrain.generator.protocol import BUSY
 from splitbrain.harness.runs.interpreter import Interpreter
+from splitbrain.history.header import Header
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.operations import pair
+from splitbrain.history.recorder import Recorder
+from splitbrain.randomness.streams import Streams
 from tests.support import idle_time
 
 READ = Op(f="read", key="k")

@@ -2,12 +2,12 @@
 
 import pytest
 
-from splitbrain.checkers.health import evidence
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.hunt.rounds import PROBLEMS_MAX, Round
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.runner import run_campaign
-from splitbrain.harness.verdicts.result import Gap
+from splitbrain.harness.health import evidence
+from splitbrain.verdicts.result import Gap
 from tests.support.campaigns import make_here, workers_here
 from tests.support.torture import some_and_many
 

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.archive import index
-from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.hunt import campaign
 from splitbrain.harness.campaigns.hunt.campaign import LAG, Hunt, HuntOptions
@@ -29,13 +29,13 @@ from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.tally import RunTally
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.stored_runs import find_latest, find_run
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.profile import Profile
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import FileOperation, PlannedFault, Trigger
 from splitbrain.harness.products.choices import find_choices
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.profile import Profile
+from splitbrain.plan import Plan
+from splitbrain.plan.script import FileOperation, PlannedFault, Trigger
 from splitbrain.reports.terminal.hunt import format_summary
 from tests.support.campaigns import make_cases_here, make_here, workers_here
 

@@ -12,9 +12,9 @@ from splitbrain.harness.campaigns.hunt.rounds import RoundFacts
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.environments.docker import availability
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS
-from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.interfaces.protocols import CRASH_POINTS
+from splitbrain.randomness.streams import Streams
 
 LENGTH_S = 20.0
 OWN = {"seed": 1, "nemesis": ("kill", "pause"), "options": {"server": "db {data}", "client": "ask"}}

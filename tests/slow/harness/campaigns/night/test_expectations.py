@@ -10,7 +10,7 @@ from splitbrain.checkers.durability.checker import Durability
 from splitbrain.harness.archive import index
 from splitbrain.harness.campaigns.night.file import WrittenConfiguration
 from splitbrain.harness.cli import main
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.verdicts.verdict import Verdict
 from tests.support.campaigns import make_cases_here
 
 PLAN = "plan = { seed = 1, nodes = 3, time_limit_s = 0.5, quiet_s = 0.2, nemesis = [] }"

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.disks import describe_probe
 from splitbrain.harness.environments.docker.host import run_on_host
 from splitbrain.harness.environments.docker.node_image import connect, disk_tool

@@ -15,8 +15,8 @@ from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.files import digest_of, read_content
 from splitbrain.harness.runs.execute import scratch_folder
+from splitbrain.history.files import digest_of, read_content
 from tests.support import gossip
 from tests.support.campaigns import Listed
 from tests.support.torture import many

@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.interfaces.protocols import LinkShape
+from splitbrain.interfaces.protocols import LinkShape
 from tests.support import ROOT, idle_time
 
 FOLDER = ROOT / "examples" / "foreign"

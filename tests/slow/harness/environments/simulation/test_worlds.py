@@ -7,8 +7,8 @@ import pytest
 from splitbrain import run_plan
 from splitbrain.harness.campaigns.hunt.rounds import Round
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.faults import fault_windows
 from splitbrain.system_under_test.leader_follower.server import server
 from tests.support.campaigns import make_here
 from tests.support.torture import many

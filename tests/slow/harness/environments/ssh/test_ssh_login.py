@@ -9,7 +9,7 @@ from pathlib import Path
 import paramiko
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError
+from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments import ssh_connection as ssh
 from splitbrain.harness.environments.ssh.fleet import Fleet
 from splitbrain.harness.environments.ssh.login import SshSettings

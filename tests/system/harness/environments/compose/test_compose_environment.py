@@ -13,17 +13,17 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError, PlanError
-from splitbrain.harness.base.ledger import list_leftovers
+from splitbrain.base.errors import InfrastructureError, PlanError
+from splitbrain.base.ledger import list_leftovers
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.interfaces.system import System
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault
 from tests.support.containers import eventually
 from tests.support.leftovers import remove_leftovers
 
@@ -89,7 +89,7 @@ def test_containers_are_restored_after_partitions_kills_and_pauses(project: Any)
 HARNESS = """
 import asyncio, json, sys, time
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.system import System
 
 async def main():
     system = System()

@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.history.reader import read_history
+from splitbrain.history.reader import read_history
 from tests.support.containers import engine, made_by
 
 SPLITBRAIN = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())"]

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError, RemoteError
+from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments import ssh_connection as ssh
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from tests.support.containers import Up, engine, made_by

@@ -16,10 +16,10 @@ from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.server import BOOT_ID
 from splitbrain.harness.faults.catalogue import general_faults
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import BreaksDisks, DriftsClocks, LimitsProcesses, LinkShape, ShapesLinks
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.default_faults import CLIENT_KINDS
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import BreaksDisks, DriftsClocks, LimitsProcesses, LinkShape, ShapesLinks
+from splitbrain.plan import Plan
 from tests.support.containers import NODES, OPTIONS, Up, engine, eventually
 from tests.support.counting_system import CountingSystem, read_greeting, wait_for_server
 from tests.support.oracle.single_faults import SingleFaults

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.system import System
 from splitbrain.system_under_test import etcd, postgres
 
 pytestmark = pytest.mark.docker

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from tests.support.containers import NODES, OPTIONS, Up, engine, eventually
 from tests.support.counting_system import read_greeting, wait_for_server
 

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness import cli
-from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.leftovers import remove_leftovers
 from splitbrain.harness.products import Start
@@ -150,7 +150,7 @@ import asyncio, os, sys
 from tests.support.counting_system import CountingSystem
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.availability import why_no_loop_disks
-from splitbrain.harness.interfaces.protocols import LinkShape
+from splitbrain.interfaces.protocols import LinkShape
 
 async def scenario():
     loop = why_no_loop_disks({"disk": "loop"}) is None

@@ -14,13 +14,13 @@ from typing import Any
 
 import pytest
 
+from splitbrain.base import registry as plugins
 from splitbrain.harness import cli
-from splitbrain.harness.base import registry as plugins
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.product_images import ProductImages
-from splitbrain.harness.interfaces.product_protocol import Members, Node, Start
-from splitbrain.harness.interfaces.system import System
+from splitbrain.interfaces.product_protocol import Members, Node, Start
+from splitbrain.interfaces.system import System
 from tests.support.containers import engine, eventually
 
 pytestmark = [pytest.mark.docker, pytest.mark.registry]

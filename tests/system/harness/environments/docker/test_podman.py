@@ -11,15 +11,15 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.base import registry
 from splitbrain.harness import cli
 from splitbrain.harness.archive.store import Run, find_runs
-from splitbrain.harness.base import registry
 from splitbrain.harness.environments.docker.containers import remove_run, run_labels
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image, find_base
 from splitbrain.harness.environments.docker.owner import identify_this_process
 from splitbrain.harness.environments.docker.product_images import ProductImages
-from splitbrain.harness.interfaces.progress import say_nothing
+from splitbrain.interfaces.progress import say_nothing
 from tests.support.containers import eventually, made_by
 
 pytestmark = [pytest.mark.podman, pytest.mark.docker]

@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.harness.cli import main
 from splitbrain.harness.environments.local import environment
-from splitbrain.harness.plan import read_plan
+from splitbrain.plan import read_plan
 from tests.support.fault_evidence import assert_faults_are_proven
 
 SHORT = ("--time-limit", "3", "--quiet-period", "0.3", "--interval", "0.5", "--duration", "0.5", "--nodes", "3")

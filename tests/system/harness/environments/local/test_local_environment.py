@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.local.environment import LocalEnvironment
 from splitbrain.harness.products import Start

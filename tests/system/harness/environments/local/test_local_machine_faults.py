@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base import ledger
+from splitbrain.base import ledger
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.docker.volume import DATA, plan_volumes
 from splitbrain.harness.environments.local.environment import LocalEnvironment
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster
 from splitbrain.harness.products import Lifecycle, Start
+from splitbrain.interfaces.protocols import CRASH_POINTS, Cluster
 from tests.support import ROOT
 from tests.support.counting_system import CountingSystem, read_greeting, wait_for_server
 from tests.support.leftovers import remove_leftovers

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.ledger import Ledger
-from splitbrain.harness.history.op import Op
+from splitbrain.base.ledger import Ledger
 from splitbrain.harness.products import open_http
 from splitbrain.harness.products.client_urls import find_url_clients
+from splitbrain.history.op import Op
 from splitbrain.system_under_test.etcd import ask, encode, encode_range
 from tests.support import ROOT
 from tests.support.clusters import ClusterAt

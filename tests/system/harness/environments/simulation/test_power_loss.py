@@ -12,7 +12,7 @@ from splitbrain.harness.environments.disk import RealDisk
 from splitbrain.harness.environments.simulation.disk import SimDisk
 from splitbrain.harness.environments.simulation.file import apply, resize
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.randomness.streams import Random
 from tests.support.volume import ext4_volume
 
 NAMES = ("a", "b", "c")

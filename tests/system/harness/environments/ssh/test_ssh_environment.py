@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError, PlanError
+from splitbrain.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.cli import main
 from splitbrain.harness.environments.ssh.environment import SshEnvironment, build_ssh_settings, list_machines
 from splitbrain.harness.environments.ssh.fleet import clean_machines

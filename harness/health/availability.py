@@ -1,0 +1,362 @@
+"""Availability: how much was served, how long nothing was, and how long recovery from each fault took.
+
+Measures, with the units in their names:
+
+    ok_share, ok_share_in_faults     the share of successful operations, of all and of those that overlap a fault
+    unavailable_s_max, _total        periods without a success although clients sent operations; total: those of at
+                                     least OUTAGE_S
+    failover_s_p50, _max             from the injection of a fault to the first success of an operation begun after it
+    recovery_s_p50, _max             from the lifting of a fault to the first success of an operation begun after it
+
+Periods are defined as in `statistics`. The certificate lists them, and for every fault:
+
+    failover_s, recovery_s    null if the fault was not lifted or nothing succeeded afterwards; idle time does not count
+    unavailable_s             the longest period without a success that overlaps the fault
+    dip                       the relative drop in throughput, compared with an equally long period (at least DIP_S)
+                              before the fault; null if nothing succeeded in that period
+
+Nothing is violated unless a limit is given: `ok_share_min`, `recovery_s_max` or `unavailable_s_max`. A recovery is too
+slow if clients send operations without success for longer than the limit, while no other fault is active.
+
+    start-kill ... stop-kill at 3.0 s, read invoked 3.1 s → ok 3.2 s          recovery 0.2 s
+
+If nothing succeeds after a fault, the time that the run waited for the system to be ready again counts as well.
+
+Limits: needs times. A fault that clients do not notice, such as one that hits a minority, recovers at once.
+Simultaneous faults are each measured by themselves.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+import numpy as np
+
+from splitbrain.base.words import format_count
+from splitbrain.checkers.core.calls import iterate_calls
+from splitbrain.checkers.core.examples import with_anomalies
+from splitbrain.checkers.core.protocol import Budget, CheckerInfo
+from splitbrain.checkers.core.verdict_builders import record_anomaly
+from splitbrain.harness.health.statistics import (
+    OUTAGE_S,
+    Times,
+    find_busy_periods,
+    find_unserved_periods,
+    measure_lengths_s,
+    measure_unavailability,
+)
+from splitbrain.history import History
+from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.op import NOT_WELL
+from splitbrain.history.operations import NEVER, OK, Operations
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+
+LISTED_MAX: Final = 1000
+"""The certificate lists at most this many outages, and this many faults."""
+DIP_S: Final = 1.0
+"""The throughput during a fault is compared with at least this many seconds before it."""
+TIMELY: Final = "timely-recovery"
+"""The guarantee that a slow recovery breaks."""
+
+KINDS: Final = (
+    AnomalyKind(
+        name="unavailable",
+        headline="Too few operations succeeded",
+        one="bound on success was missed",
+        many="bounds on success were missed",
+        severity=43,
+    ),
+    AnomalyKind(
+        name="long-outage",
+        headline="The system was silent for too long",
+        one="outage was too long",
+        many="outages were too long",
+        severity=41,
+    ),
+    AnomalyKind(
+        name="slow-recovery",
+        headline="The system recovered too slowly",
+        one="recovery took too long",
+        many="recoveries took too long",
+        severity=40,
+    ),
+)
+
+
+_INFO: Final = CheckerInfo(
+    name="availability",
+    kinds=KINDS,
+    polls_budget=True,
+    cost="O(n log n)",
+    source="outages and time to recover, per fault",
+)
+
+
+@dataclass(frozen=True)
+class Availability:
+    """How much the system served, and how soon it recovered from faults.
+
+    Attributes:
+        ok_share_min: The minimum share of successful operations, or None.
+        recovery_s_max: The maximum time to recover from a fault, or None.
+        unavailable_s_max: The maximum time without a success, or None.
+    """
+
+    ok_share_min: float | None = None
+    recovery_s_max: float | None = None
+    unavailable_s_max: float | None = None
+
+    @property
+    def info(self) -> CheckerInfo:
+        """Without a limit, it only measures."""
+        if self._count_limits() == 0:
+            return dataclasses.replace(_INFO, role="measure", guarantees=())
+        return _INFO
+
+    def _count_limits(self) -> int:
+        return sum(limit is not None for limit in (self.ok_share_min, self.recovery_s_max, self.unavailable_s_max))
+
+    def check(self, history: History, budget: Budget) -> Verdict:
+        if not len(history.operations):
+            return Verdict(
+                checker=self.info.name,
+                answer="unknown",
+                summary="No client sent an operation.",
+                reason="there are no client operations",
+            )
+        windows = fault_windows(history.fault_events)
+        unserved = find_unserved_periods(history)
+        lengths_s = measure_lengths_s(unserved)
+        outages_s = (unserved[lengths_s >= OUTAGE_S] / 1e9).tolist()
+        per_fault = measure_faults(history, windows)
+
+        measures = _measure_success_shares(history.operations, windows)
+        if len(lengths_s):
+            measures |= measure_unavailability(lengths_s)
+        for name in ("failover_s", "recovery_s"):
+            times_s = sorted(fault[name] for fault in per_fault if fault[name] is not None)
+            if times_s:
+                measures[f"{name}_p50"] = times_s[(len(times_s) - 1) // 2]
+                measures[f"{name}_max"] = times_s[-1]
+
+        anomalies = [
+            *self._check_success_share(history, measures["ok_share"]),
+            *self._check_outages(unserved),
+            *self._check_recoveries(history, windows, per_fault),
+        ]
+        verdict = Verdict(
+            checker=self.info.name,
+            answer="invalid" if anomalies else "valid",
+            summary=_summarize(measures, len(windows)),
+            counts={
+                "bounds": self._count_limits(),
+                "faults": len(windows),
+                "outages": len(outages_s),
+                "anomalies": len(anomalies),
+            },
+            measures=measures,
+            certificate={"outages_s": outages_s[:LISTED_MAX], "faults": per_fault[:LISTED_MAX]},
+        )
+        return with_anomalies(verdict, anomalies)
+
+    def _check_success_share(self, history: History, share: float) -> list[Anomaly]:
+        if self.ok_share_min is None or share >= self.ok_share_min:
+            return []
+        culprit = next(call for call in iterate_calls(history) if not call.ok)
+        sentence = (
+            f"{100 * share:.1f} % of {len(history.operations):,} operations succeeded; "
+            f"{100 * self.ok_share_min:g} % were promised."
+        )
+        return [record_anomaly("unavailable", "availability:share", [], culprit, sentence, least=self.ok_share_min)]
+
+    def _check_outages(self, unserved: Times) -> list[Anomaly]:
+        limit_s = self.unavailable_s_max
+        if limit_s is None or not len(unserved):
+            return []
+        longest = np.argmax(measure_lengths_s(unserved))
+        start_ns, end_ns = unserved[longest].tolist()
+        length_s = (end_ns - start_ns) / 1e9
+        if length_s <= limit_s:
+            return []
+        sentence = (
+            f"From {start_ns / 1e9:.2f} s on nothing succeeded for {length_s:.2f} s, although clients asked; "
+            f"at most {limit_s:g} s were promised."
+        )
+        anomaly = Anomaly(
+            name="long-outage",
+            guarantee="availability",
+            sentence=sentence,
+            rule="availability:outage",
+            certificate={"start_ns": start_ns, "stop_ns": end_ns, "most_s": limit_s},
+        )
+        return [anomaly]
+
+    def _check_recoveries(
+        self, history: History, windows: Sequence[FaultWindow], per_fault: Sequence[dict[str, Any]]
+    ) -> list[Anomaly]:
+        limit_s = self.recovery_s_max
+        if limit_s is None:
+            return []
+        busy_periods = find_busy_periods(history)
+        gave_up_ns = _find_give_up_ns(history)
+        anomalies = []
+        for window, measured in zip(windows, per_fault, strict=False):
+            next_fault_ns = _find_next_fault_ns(window, windows)
+            if window.stop_ns is None or next_fault_ns is None:
+                continue
+            recovery_s = measured["recovery_s"]
+            if recovery_s and recovery_s <= limit_s:
+                continue
+
+            # A slow recovery counts only if the system had more than the limit to show that it serves.
+            chance_s = _measure_busy_s(busy_periods, window.stop_ns, next_fault_ns)
+            if recovery_s is None:
+                chance_s = max(chance_s, (gave_up_ns - window.stop_ns) / 1e9)
+            if chance_s <= limit_s:
+                continue
+
+            when = f"never, in {chance_s:.2f} s" if recovery_s is None else f"only {recovery_s:.2f} s later"
+            sentence = (
+                f"After {window.id} was lifted, the first operation was served {when}; "
+                f"at most {limit_s:g} s were promised."
+            )
+            anomaly = Anomaly(
+                name="slow-recovery",
+                guarantee=TIMELY,
+                sentence=sentence,
+                rule="availability:recovery",
+                certificate={"fault": window.id, "most_s": limit_s},
+            )
+            anomalies.append(anomaly)
+        return anomalies
+
+
+def _find_give_up_ns(history: History) -> int:
+    """Find when the run gave up waiting for the system to recover; -1 if it recovered in time."""
+    for op in history.fault_events:
+        if op.f == NOT_WELL:
+            return op.time or -1
+    return -1
+
+
+def _measure_success_shares(operations: Operations, windows: Sequence[FaultWindow]) -> dict[str, float]:
+    succeeded = operations.status == OK
+    measures = {"ok_share": int(np.count_nonzero(succeeded)) / len(operations)}
+    in_fault = np.zeros(len(operations), dtype=bool)
+    for window in windows:
+        stop_index = NEVER if window.stop_index is None else window.stop_index
+        in_fault |= (operations.invoke <= stop_index) & (operations.response >= window.start_index)
+    if in_fault.any():
+        measures["ok_share_in_faults"] = int(np.count_nonzero(succeeded & in_fault)) / int(np.count_nonzero(in_fault))
+    return measures
+
+
+def measure_faults(history: History, windows: Sequence[FaultWindow]) -> list[dict[str, Any]]:
+    """Measure each fault as the module docstring describes. Returns [] if the history has no times."""
+    unserved = find_unserved_periods(history)
+    if not len(unserved) or not windows:
+        return []
+    busy_periods = find_busy_periods(history)
+
+    # int64, shape (successes,). For successes that ran 1–9, 2–4 and 5–6:
+    #   starts_ns          [1, 2, 5]
+    #   earliest_ends_ns   [4, 4, 6]    the first end among those that start here or later
+    #   sorted_ends_ns     [4, 6, 9]
+    operations = history.operations
+    succeeded = (operations.status == OK) & (operations.invoke_ns >= 0) & (operations.response_ns >= 0)
+    by_start = np.argsort(operations.invoke_ns[succeeded], kind="stable")
+    starts_ns = operations.invoke_ns[succeeded][by_start]
+    ends_ns = operations.response_ns[succeeded][by_start]
+    earliest_ends_ns = np.minimum.accumulate(ends_ns[::-1])[::-1]
+    sorted_ends_ns = np.sort(ends_ns)
+
+    def measure_s_to_success(moment_ns: int) -> float | None:
+        first_after = int(np.searchsorted(starts_ns, moment_ns))
+        if first_after == len(starts_ns):
+            return None
+        return _measure_busy_s(busy_periods, moment_ns, int(earliest_ends_ns[first_after]))
+
+    per_fault = []
+    for window in windows:
+        if window.stop_ns is None:
+            end_ns = history.last_ns
+            stop_s = None
+            recovery_s = None
+        else:
+            end_ns = window.stop_ns
+            stop_s = window.stop_ns / 1e9
+            recovery_s = measure_s_to_success(window.stop_ns)
+        measured = {
+            "fault": window.id,
+            "kind": window.kind,
+            "start_s": window.start_ns / 1e9,
+            "stop_s": stop_s,
+            "failover_s": measure_s_to_success(window.start_ns),
+            "recovery_s": recovery_s,
+            "unavailable_s": _measure_longest_outage_s(unserved, window),
+            "dip": _measure_dip(sorted_ends_ns, window.start_ns, end_ns),
+        }
+        per_fault.append(measured)
+    return per_fault
+
+
+def _find_next_fault_ns(window: FaultWindow, windows: Sequence[FaultWindow]) -> float | None:
+    """Find when the next fault began after this one was lifted, or infinity.
+
+    Returns None if it was not lifted, or another fault was still active then.
+    """
+    lifted_ns = window.stop_ns
+    if lifted_ns is None:
+        return None
+    next_start_ns = math.inf
+    for other in windows:
+        was_over = other.stop_ns is not None and other.stop_ns <= lifted_ns
+        if not was_over:
+            next_start_ns = min(next_start_ns, other.start_ns)
+    return next_start_ns if next_start_ns > lifted_ns else None
+
+
+def _measure_busy_s(busy_periods: Sequence[tuple[int, int]], start_ns: int, stop_ns: float) -> float:
+    """Measure for how many seconds clients were sending operations between two moments."""
+    overlaps_ns = [min(stop_ns, end) - max(start_ns, start) for start, end in busy_periods]
+    return sum(overlap_ns for overlap_ns in overlaps_ns if overlap_ns > 0) / 1e9
+
+
+def _measure_longest_outage_s(unserved: Times, window: FaultWindow) -> float:
+    """Measure the full length of the longest period without a success that overlaps a fault."""
+    starts_ns, ends_ns = unserved.T
+    overlaps = ends_ns > window.start_ns
+    if window.stop_ns is not None:
+        overlaps &= starts_ns < window.stop_ns
+    if not overlaps.any():
+        return 0.0
+    return float(measure_lengths_s(unserved[overlaps]).max())
+
+
+def _measure_dip(successes_ns: Times, start_ns: int, stop_ns: int) -> float | None:
+    """Measure the relative drop in throughput between two moments. `successes_ns` is ascending."""
+    fault_ns = stop_ns - start_ns
+    baseline_ns = max(fault_ns, round(DIP_S * 1e9))
+    baseline_ns = min(baseline_ns, start_ns)  # it cannot reach back beyond the start of the run
+    edges_ns = [start_ns - baseline_ns, start_ns, stop_ns]
+    successes_before, successes_during = np.diff(np.searchsorted(successes_ns, edges_ns)).tolist()
+    if successes_before == 0 or fault_ns <= 0:
+        return None
+    rate_before: float = successes_before / baseline_ns
+    rate_during: float = successes_during / fault_ns
+    return max(0.0, 1 - rate_during / rate_before)
+
+
+def _summarize(measures: dict[str, float], fault_count: int) -> str:
+    text = f"{100 * measures['ok_share']:.1f} % of operations succeeded"
+    if "ok_share_in_faults" in measures:
+        text += f", {100 * measures['ok_share_in_faults']:.1f} % during the {format_count(fault_count, 'fault')}"
+    if "unavailable_s_max" in measures:
+        text += f". Longest outage: {measures['unavailable_s_max']:.2f} s"
+    if "recovery_s_max" in measures:
+        text += f". Slowest recovery: {measures['recovery_s_max']:.2f} s"
+    return text + "."

@@ -1,0 +1,303 @@
+"""Finds servers that exited unasked, did not come back, or overran a limit that is set.
+
+    n2: the server exited with code 1 at 4.2 s, and never ran again: IndexError: list index out of range
+
+Stopping is the right answer to a disk that fails, to damaged files, to a lack of memory, and to being removed from the
+cluster. Such an exit is only reported, and so is one that the system declares as normal. After a fault that voids all
+promises, any server may stop, since replication can carry the damage to it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from splitbrain.base.words import format_count
+from splitbrain.checkers.core.examples import with_anomalies
+from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.history.exit_reasons import make_signature
+from splitbrain.history.faults import FaultWindow
+from splitbrain.history.servers import (
+    NOT_LISTENING,
+    NOT_SERVING,
+    RUNNING,
+    STABILITY,
+    ServerExit,
+    Servers,
+    describe_program,
+)
+from splitbrain.history.upgrades import NodeUpgrade
+from splitbrain.verdicts.fault_facts import name_fault
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+
+GRACE_S: Final = 5.0
+"""How long after the lifting a server that ran into temporary damage may take to exit."""
+AFTER_UPGRADE: Final = "After the upgrade, "
+DAMAGES_MAX: Final = 2
+"""How many torn files or unsynced folders a sentence names."""
+QUOTE_MAX: Final = 270
+"""How many characters to quote from the end of a log. The terminal report would cut off the end of a longer quote."""
+
+EXITED: Final = AnomalyKind(
+    name="server-exit",
+    headline="Servers exited unasked",
+    single="A server exited unasked",
+    one="server exited unasked",
+    many="unasked exits of servers",
+    severity=46,
+)
+NOT_BACK: Final = AnomalyKind(
+    name="server-not-back",
+    headline="Servers did not come back",
+    single="A server did not come back",
+    one="server did not come back",
+    many="servers did not come back",
+    severity=45,
+)
+TOO_SLOW: Final = AnomalyKind(
+    name="server-too-slow",
+    headline="Servers overran their limits",
+    single="A server overran its limit",
+    one="limit was overrun",
+    many="limits were overrun",
+    severity=45,
+)
+INFO: Final = CheckerInfo(name="servers", guarantees=(STABILITY,), kinds=(EXITED, NOT_BACK, TOO_SLOW))
+
+
+def check_servers(
+    servers: Servers, faults: Sequence[FaultWindow], upgrades: Iterable[NodeUpgrade] = ()
+) -> Verdict | None:
+    """Return a violation for the servers that failed without an excuse, or None if none did."""
+    upgraded_at_s = {upgrade.node: upgrade.stopping_ns / 1e9 for upgrade in upgrades if upgrade.stopping_ns is not None}
+    anomalies = []
+    for server_exit in servers.exits or ():
+        if server_exit.code is None or find_excuse(server_exit, faults):
+            continue
+        upgrade_s = upgraded_at_s.get(server_exit.node, math.inf)
+        crash = find_crash_before(server_exit, faults, servers.exits or (), upgrade_s)
+        sentence = describe_exit(server_exit, crash)
+        if server_exit.started_s > upgrade_s:
+            sentence = f"{AFTER_UPGRADE}{sentence}"
+        signature = make_signature(server_exit.reason)
+        anomalies.append(
+            Anomaly(name=EXITED.name, guarantee=STABILITY, sentence=sentence, key=server_exit.node, signature=signature)
+        )
+
+    reported_nodes = {anomaly.key for anomaly in anomalies}
+    excused_nodes = {node for node in servers.states if may_stay_down(node, faults, servers.exits or ())}
+    for node, state in servers.states.items():
+        if node in reported_nodes or node in excused_nodes:
+            continue
+        sentence = _describe_absence(node, state, servers, faults)
+        if not sentence:
+            continue
+        if node in upgraded_at_s:
+            sentence = f"{AFTER_UPGRADE}{sentence}"
+        reasons = [server_exit.reason for server_exit in servers.exits or () if server_exit.node == node]
+        keeps_exiting = state not in (NOT_LISTENING, NOT_SERVING) or node in servers.restarting
+        signature = make_signature(reasons[-1]) if reasons and keeps_exiting else ""
+        anomalies.append(
+            Anomaly(name=NOT_BACK.name, guarantee=STABILITY, sentence=sentence, key=node, signature=signature)
+        )
+
+    # A cluster that misses a server need not recover, and that server is reported or excused already.
+    misses_a_server = bool(anomalies or excused_nodes)
+    for overrun in servers.overruns:
+        if overrun.limit.kind != "set" or may_stay_down(overrun.node, faults, servers.exits or ()):
+            continue
+        if overrun.limit.name == "recovery" and misses_a_server:
+            continue
+        sentence = f"{overrun.detail} The limit for a {overrun.limit.name} is {overrun.limit.seconds:g} s."
+        anomalies.append(Anomaly(name=TOO_SLOW.name, guarantee=STABILITY, sentence=sentence, key=overrun.node or None))
+
+    if not anomalies:
+        return None
+    nodes = sorted({anomaly.key for anomaly in anomalies if anomaly.key})
+    summary = f"{format_count(len(nodes), 'server')} failed: {', '.join(nodes)}."
+    verdict = Verdict(
+        checker=INFO.name,
+        answer="invalid",
+        summary=summary if nodes else "The cluster was not ready in time.",
+        counts={"anomalies": len(anomalies)},
+    )
+    return with_facts(with_anomalies(verdict, anomalies), INFO)
+
+
+def find_excuse(server_exit: ServerExit, faults: Sequence[FaultWindow]) -> str:
+    """Say why a server was right to exit, as in "after disk-full-2 began"; "" if it was not."""
+    for fault in faults:
+        if _is_possible_cause(fault, server_exit):
+            return f"after {fault.id} began"
+    if server_exit.has_bad_disk:
+        return "after its disk had failed"
+    return "as the system declares" if server_exit.is_normal else ""
+
+
+def may_stay_down(node: str, faults: Sequence[FaultWindow], exits: Sequence[ServerExit] = ()) -> bool:
+    """Whether a fault has left this node in a state in which its server need not serve."""
+    own_exits = [server_exit for server_exit in exits if server_exit.node == node]
+    for server_exit in own_exits:
+        if server_exit.back_s is None and not server_exit.is_normal and find_excuse(server_exit, faults):
+            return True  # it was right to exit, and nobody started it again
+    for fault in faults:
+        damage = fault.facts.damage
+        if fault.facts.voids_promises:
+            return True
+        if node not in fault.nodes or damage == "none":
+            continue
+        if damage == "permanent" or fault.stop_ns is None:
+            return True
+        if damage == "until restarted" and not _was_restarted_after(fault, node, faults, own_exits):
+            return True
+    return False
+
+
+def _was_restarted_after(
+    damaging: FaultWindow, node: str, faults: Sequence[FaultWindow], own_exits: Sequence[ServerExit]
+) -> bool:
+    """Whether a node's server was started once the lifting of a fault had begun."""
+    starts_ns = [server_exit.back_s * 1e9 for server_exit in own_exits if server_exit.back_s is not None]
+    starts_ns += [fault.lifting_ns for fault in faults if fault.facts.effect == "kills" and node in fault.nodes]
+    starts_ns += [fault.start_ns for fault in faults if fault.facts.effect == "restarts" and node in fault.nodes]
+    return any(start_ns >= damaging.lifting_ns for start_ns in starts_ns)
+
+
+def may_be_slow(node: str, servers: Servers) -> bool:
+    """Whether a server that runs but is not back may only need more time than our default, as no limit is set."""
+    is_absent = servers.states.get(node) in (NOT_LISTENING, NOT_SERVING)
+    has_no_limit = servers.recovery is not None and servers.recovery.kind == "default"
+    return is_absent and has_no_limit and not _exits_at_every_restart(node, servers)
+
+
+def find_damaged_nodes(servers: Servers | None, faults: Sequence[FaultWindow]) -> frozenset[str]:
+    """Find the nodes whose servers had a reason to crash: a fault that does damage, or a disk that failed."""
+    nodes = {node for fault in faults if fault.facts.damage != "none" for node in fault.nodes}
+    if servers is not None:
+        nodes.update(server_exit.node for server_exit in servers.exits or () if server_exit.has_bad_disk)
+    return frozenset(nodes)
+
+
+def find_allowed_exits(servers: Servers | None, faults: Sequence[FaultWindow]) -> dict[str, set[int]]:
+    """Return the statuses of the exits that have an excuse, by log, such as "n1/manager.log"."""
+    statuses: dict[str, set[int]] = {}
+    if servers is not None:
+        for server_exit in servers.exits or ():
+            if server_exit.code is not None and find_excuse(server_exit, faults):
+                statuses.setdefault(f"{server_exit.node}/{server_exit.program}.log", set()).add(server_exit.code)
+    return statuses
+
+
+def describe_exit(server_exit: ServerExit, crash: FaultWindow | None = None) -> str:
+    """Describe the exit and any crash before its start. Quote the log's last lines, or the one that says why."""
+    description = describe_exit_status(server_exit)
+    if crash is not None:
+        description += f" That start followed {_describe_crash(crash, server_exit.node)}"
+    last_lines = _keep_tail(server_exit.last_lines)
+    # If it failed at once, most of the last lines are those of the process that crashed.
+    has_failed_at_once = crash is not None and server_exit.noticed_s - server_exit.started_s < GRACE_S
+    is_traceback = "Traceback" in last_lines or 'File "' in last_lines
+    if server_exit.reason not in last_lines or (server_exit.reason and has_failed_at_once and not is_traceback):
+        return f"{description} Its log says: {server_exit.reason}"
+    return f"{description} Last lines: {last_lines}"
+
+
+def _describe_crash(crash: FaultWindow, node: str) -> str:
+    """Return the end of a sentence such as "a kill at 2.5 s.", and one about what it did to the files of a node."""
+    description = f"a {name_fault(crash.kind)} at {crash.start_ns / 1e9:.1f} s"
+    if crash.crash_point:
+        description += f", {crash.crash_point}"
+    damage = [phrase for damaged_node, phrase in crash.file_damage if damaged_node == node]
+    if damage:
+        return f"{description}. On its disk, {'; '.join(damage[:DAMAGES_MAX])}."
+    return f"{description}."
+
+
+def find_crash_before(
+    server_exit: ServerExit,
+    faults: Sequence[FaultWindow],
+    exits: Sequence[ServerExit],
+    upgraded_at_s: float = math.inf,
+) -> FaultWindow | None:
+    """Return the fault that ended the server's previous process, and so left the files with which it started."""
+    if server_exit.was_stopping:
+        return None
+    crashes = [fault for fault in faults if fault.facts.crashes and server_exit.node in fault.nodes]
+    earlier = [fault for fault in crashes if fault.start_ns / 1e9 < server_exit.started_s and not fault.hit_nothing]
+    if not earlier:
+        return None
+    crash = earlier[-1]
+    if crash.stop_ns is not None and server_exit.started_s > crash.stop_ns / 1e9 + GRACE_S:
+        return None  # the lifting started a server, so this start is a later one
+    own_exits = [other for other in exits if (other.node, other.program) == (server_exit.node, server_exit.program)]
+    ends_s = [
+        other.noticed_s for other in own_exits if other.started_s > crash.start_ns / 1e9 and other is not server_exit
+    ]
+    ends_s.append(upgraded_at_s)
+    has_run_since = any(crash.start_ns / 1e9 < end_s <= server_exit.started_s for end_s in ends_s)
+    return None if has_run_since else crash
+
+
+def describe_exit_status(server_exit: ServerExit) -> str:
+    """Say which program exited, when, and with which status."""
+    status = f"code {server_exit.code}"
+    if server_exit.out_of_memory:
+        status += ", out of memory,"
+    when = f"at {server_exit.noticed_s:.1f} s"
+    if server_exit.was_stopping:
+        when += ", when it was asked to stop"
+    elif server_exit.started_s > 0:
+        when += f", {server_exit.noticed_s - server_exit.started_s:.1f} s after it was started again"
+    program = describe_program(server_exit.program)
+    return f"{server_exit.node}: {program} exited with {status} {when}."
+
+
+def _is_possible_cause(fault: FaultWindow, server_exit: ServerExit) -> bool:
+    if server_exit.noticed_s < fault.start_ns / 1e9:
+        return False
+    if fault.facts.voids_promises:
+        return True
+    damage = fault.facts.damage
+    if damage == "none" or server_exit.node not in fault.nodes:
+        return False
+    if damage == "permanent" or fault.stop_ns is None:
+        return True
+    has_lasting_damage = damage == "until restarted" and not fault.is_unmet
+    if not has_lasting_damage and server_exit.noticed_s > fault.stop_ns / 1e9 + GRACE_S:
+        return False
+    # A server that is started on a repaired disk has not met the fault. One that joins a cluster again is still in it.
+    return damage == "while recovering" or server_exit.started_s < fault.lifting_ns / 1e9
+
+
+def _describe_absence(node: str, state: str, servers: Servers, faults: Sequence[FaultWindow]) -> str:
+    """Say that a server does not serve at the end, if that is its own doing."""
+    if may_be_slow(node, servers):
+        return ""
+    own_exits = [server_exit for server_exit in servers.exits or () if server_exit.node == node]
+    if own_exits and _exits_at_every_restart(node, servers):
+        return f"{node} exits at every restart, although every fault is over. {describe_exit(own_exits[-1])}"
+    if state in (NOT_LISTENING, NOT_SERVING):
+        symptom = "is not ready" if state == NOT_LISTENING else "no longer serves reads"
+        lines = _keep_tail(servers.last_lines.get(node, "unknown"))
+        sentence = f"{node}: the server runs, but {symptom} although every fault is over."
+        crashes = [fault for fault in faults if fault.facts.crashes and node in fault.nodes and not fault.hit_nothing]
+        if crashes:
+            sentence += f" Its last crash was {_describe_crash(crashes[-1], node)}"
+        return f"{sentence} Last lines: {lines}"
+    for server_exit in own_exits:
+        was_given_up = server_exit.is_normal and server_exit.back_s is None
+        if state != RUNNING and was_given_up:
+            return f"{node} kept exiting, and was not started again. {describe_exit(server_exit)}"
+    return ""
+
+
+def _exits_at_every_restart(node: str, servers: Servers) -> bool:
+    """A server may exit for as long as it misses its peers. So this holds only if none of them is still starting."""
+    starting = [other for other, state in servers.states.items() if state == NOT_LISTENING]
+    return node in servers.restarting and set(starting) <= set(servers.restarting)
+
+
+def _keep_tail(lines: str) -> str:
+    return lines if len(lines) <= QUOTE_MAX else f"…{lines[-QUOTE_MAX:]}"

@@ -1,0 +1,84 @@
+"""Finds a cluster that has lost all its data, and answers the final reads with an error that says so.
+
+    write 5 → ok   …   final reads on n1, n2, n3 → fail: "stream not found"          a loss, and not an outage
+
+One node may say so while it catches up. So it counts only if every fault is over, no node serves a final read, and that
+is the last answer of a majority.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from splitbrain.base.words import format_count, join_words
+from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.history import History
+from splitbrain.history.faults import FaultWindow
+from splitbrain.history.final_answers import find_final_answers
+from splitbrain.history.functions import may_write
+from splitbrain.history.operations import OK
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+
+_CONTAINER: Final = r"(?:stream|bucket|table|relation|collection|database|keyspace|topic)"
+_WORD_START: Final = r"(?-i:(?<![A-Za-z])|(?<=[a-z])(?=[A-Z]))"  # also inside ErrStreamNotFound
+_PART: Final = r"(?:leader|host|node|key|server|peer|replica|shard|partition|member|message|row|connection)"
+"""If one of these is not found, its container may well exist."""
+DOES_NOT_EXIST: Final = re.compile(
+    rf"{_WORD_START}{_CONTAINER}(?:[ _](?!{_PART})\S+)?[ _]?(?:not[ _]?found|does ?n[o']t exist)"
+    rf"|(?:no[ _]?such|unknown)[ _]?{_CONTAINER}(?![ _]?{_PART})",
+    re.IGNORECASE,
+)
+"""Matches an error which says that the place of all keys does not exist. A single key may always be missing."""
+
+LOST_DATA: Final = AnomalyKind(
+    name="lost-data",
+    headline="The cluster lost all its data",
+    one="cluster says that its data does not exist",
+    many="clusters say that their data does not exist",
+    severity=100,
+    breaks="durability",
+    cause="lost write",
+)
+INFO: Final = CheckerInfo(name="data", guarantees=("durability",), kinds=(LOST_DATA,))
+
+
+def check_data_exists(history: History, faults: Sequence[FaultWindow], node_count: int) -> Verdict | None:
+    """Return a violation if the cluster says that what it has acknowledged does not exist; else None."""
+    answers = find_final_answers(history.events)
+    if answers.serving or any(fault.stop_ns is None for fault in faults):
+        return None
+    last_refusals = {node: refusals[-1] for node, refusals in answers.refusals.items()}
+    denials = {node: refusal for node, refusal in last_refusals.items() if DOES_NOT_EXIST.search(refusal.error)}
+    if 2 * len(denials) <= node_count:
+        return None
+    acknowledged = [op for op in history.events if op.type == "ok" and may_write(op)]
+    if not acknowledged:
+        return None
+
+    denial = next(iter(denials.values()))
+    operations = history.operations
+    # The data was still there at the last success, so no earlier fault has destroyed it.
+    last_success = int(operations.invoke[operations.status == OK].max())
+    sentence = (
+        f"The cluster acknowledged {format_count(len(acknowledged), 'change')}. After all faults were over,"
+        f' {join_words(list(denials))} answered that the data does not exist: "{denial.error}".'
+    )
+    anomaly = Anomaly(
+        name=LOST_DATA.name,
+        guarantee="durability",
+        sentence=sentence,
+        ops=(last_success, denial.read.index),
+        culprit=denial.read.index,
+    )
+    verdict = Verdict(
+        checker=INFO.name,
+        answer="invalid",
+        summary=sentence,
+        anomalies=(anomaly,),
+        # Without the data no read can be right, also where durability is not promised by name.
+        guarantees={"linearizability": "invalid", "durability": "invalid"},
+    )
+    return with_facts(verdict, INFO)

@@ -1,0 +1,218 @@
+"""Finds replicas that do not hold the same data, in what the audits of a run recorded (`harness/runs/audit.py`).
+
+    n2 has no w17, while n1 and n3 have 17. All of them show later writes.
+
+A stale read says that a replica lags. An audit says that it stays wrong. So this is a finding also where stale reads
+are allowed. It is none where the system's settings allow lost writes under the run's faults.
+
+A replica that has only fallen behind is blamed like a server that is not back: if it overruns a limit that is set, or
+stands still far beyond a product's estimate. Otherwise the run is untested.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from splitbrain.base.words import format_count, join_words
+from splitbrain.checkers.core.examples import EXAMPLES_MAX
+from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.harness.health.exits import may_stay_down
+from splitbrain.history import History
+from splitbrain.history.audits import Audit, Difference
+from splitbrain.history.faults import FaultWindow
+from splitbrain.history.servers import Servers
+from splitbrain.verdicts.guarantees import CONVERGENCE, EVENTUAL
+from splitbrain.verdicts.result import Gap
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict, withdraw_answer
+
+DIVERGED: Final = AnomalyKind(
+    name="replicas-differ",
+    headline="Replicas hold different data",
+    one="difference between replicas",
+    many="differences between replicas",
+    counted="differences",
+    severity=75,
+    cause="lost write",
+)
+STUCK: Final = AnomalyKind(
+    name="replica-stuck",
+    headline="Replicas did not catch up",
+    single="A replica did not catch up",
+    one="replica did not catch up",
+    many="replicas did not catch up",
+    severity=45,
+    cause="lost write",
+)
+INFO: Final = CheckerInfo(name="replicas", guarantees=(CONVERGENCE,), kinds=(DIVERGED, STUCK))
+FAULTS_NAMED_MAX: Final = 3
+
+
+def check_replicas(servers: Servers, faults: Sequence[FaultWindow]) -> Verdict | None:
+    """Return a violation for the first audit that shows one, or None if none does."""
+    for audit in servers.audits:
+        if audit.is_overdue and audit.state == "diverged":
+            return _report_divergence(audit, _get_final(servers), _describe_faults_since(audit, servers, faults))
+        stuck = _list_unexcused(audit, servers, faults)
+        if audit.is_overdue and stuck and servers.recovery is not None and servers.recovery.kind != "default":
+            anomalies = [
+                Anomaly(name=STUCK.name, guarantee=CONVERGENCE, sentence=_describe_lag(audit, node), key=node)
+                for node in stuck
+            ]
+            summary = f"{join_words(stuck)} did not catch up."
+            return _build_verdict(summary, anomalies, {"anomalies": len(anomalies)})
+    return None
+
+
+def find_gaps(servers: Servers, faults: Sequence[FaultWindow]) -> Iterator[Gap]:
+    """Say why the final audit does not show that the replicas agree, unless that is a violation."""
+    audit = _get_final(servers)
+    if audit is None or servers.recovery is None or check_replicas(servers, faults) is not None:
+        return
+    if audit.silent:
+        yield Gap(f"{join_words(audit.silent)} did not answer the final audit of the replicas.", is_tolerated=True)
+    if audit.state == "agreed":
+        if audit.unread:
+            yield Gap(f"The time was too short to compare {audit.unread:,} keys on all replicas.", is_tolerated=True)
+        return
+    advice = f"If replicas need longer, raise {servers.recovery.flag}. If they may differ, add --converges false."
+    lagging = _list_unexcused(audit, servers, faults)
+    if lagging:
+        yield Gap(_describe_lag(audit, lagging[0]), advice)
+        return
+    detail = f"The replicas differed at the end: {_describe(audit.differences[0])}."
+    yield Gap(detail, advice, is_tolerated=audit.state != "diverged", caveat="the replicas differed at the end")
+
+
+def describe_agreement(servers: Servers) -> str:
+    """Say what the audits have shown, if the replicas agreed at the end; else ""."""
+    audit = _get_final(servers)
+    if audit is None or audit.state != "agreed" or len(audit.nodes) < 2:
+        return ""
+    data = f"values for {format_count(audit.keys, 'key')}" if audit.keys else "digest"
+    sentence = f"{len(audit.nodes)} replicas had the same {data} at the end"
+    earlier = sum(each.state == "agreed" for each in servers.audits) - 1
+    if earlier:
+        sentence += f", and agreed in {format_count(earlier, 'earlier audit')}"
+    return f"{sentence}."
+
+
+def reconsider_losses(verdict: Verdict, history: History, servers: Servers) -> Verdict:
+    """Withdraw the claim that writes are gone, if the replicas differ on all their keys, and one shows such a write.
+
+    The final reads may all have reached one replica that lacks them. That is the audit's finding, not a loss.
+    """
+    audit = _get_final(servers)
+    lost_kinds = {kind.name for kind in verdict.kinds if kind.is_lost_write}
+    if audit is None or verdict.answer != "invalid" or not verdict.anomalies:
+        return verdict
+    differing = {difference.key: difference for difference in audit.differences}
+    if not all(anomaly.name in lost_kinds and anomaly.key in differing for anomaly in verdict.anomalies):
+        return verdict
+    if not any(_is_held(anomaly, differing[anomaly.key], history) for anomaly in verdict.anomalies):
+        return verdict
+    withdrawn = withdraw_answer(verdict, "the final reads lack writes that another replica still has.")
+    return replace(withdrawn, summary="Not every replica has every write.", anomalies=(), certificate={}, counts={})
+
+
+def reconsider_lag(verdict: Verdict, servers: Servers, faults: Sequence[FaultWindow]) -> Verdict:
+    """Withdraw the claim that nodes never converge, if the final reads began while replicas may only have been slow."""
+    audit = _get_final(servers)
+    if audit is None or audit.state == "agreed" or servers.recovery is None:
+        return verdict
+    if verdict.answer != "invalid" or EVENTUAL not in verdict.guarantees or check_replicas(servers, faults) is not None:
+        return verdict
+    lag_kinds = {kind.name for kind in verdict.kinds if kind.cause == "stale read"}
+    if not all(anomaly.name in lag_kinds for anomaly in verdict.anomalies):
+        return verdict
+    withdrawn = withdraw_answer(verdict, f"the replicas may need longer to converge: raise {servers.recovery.flag}.")
+    return replace(withdrawn, summary="The replicas had not converged yet.", anomalies=(), certificate={}, counts={})
+
+
+def _is_held(loss: Anomaly, difference: Difference, history: History) -> bool:
+    """Whether some replica shows the write that the final reads lack."""
+    write = history.events[loss.ops[0]]
+    if write.f not in ("write", "cas"):
+        return True  # it changed a part of the value, and the replicas differ in what they have of that
+    written = write.value[1] if write.f == "cas" else write.value
+    # A value that was padded begins with its number and a colon.
+    shown = {None if answer is None else answer.partition(":")[0] for answer in difference.answers.values()}
+    return (None if written is None else str(written)) in shown
+
+
+def _get_final(servers: Servers) -> Audit | None:
+    return next((audit for audit in servers.audits if audit.is_final), None)
+
+
+def _list_unexcused(audit: Audit, servers: Servers, faults: Sequence[FaultWindow]) -> list[str]:
+    """List the replicas that are behind. One whose disk has failed may stop working."""
+    if audit.state != "behind":
+        return []
+    return [node for node in audit.behind if not may_stay_down(node, faults, servers.exits or ())]
+
+
+def _describe_faults_since(audit: Audit, servers: Servers, faults: Sequence[FaultWindow]) -> str:
+    """Name the faults between the last audit that found these replicas equal on all keys, and this one."""
+    clean = [each for each in servers.audits if each.state == "agreed" and not each.unread]
+    earlier_s = [each.began_s for each in clean if each.began_s < audit.began_s and set(each.nodes) >= set(audit.nodes)]
+    agreed_s = max(earlier_s, default=0.0)
+    between = [fault for fault in faults if agreed_s <= fault.start_ns / 1e9 <= audit.began_s]
+    if not between:
+        return ""
+    names = [f"{fault.id} on {' '.join(fault.nodes)}" if fault.nodes else fault.id for fault in between]
+    if len(names) > FAULTS_NAMED_MAX:
+        names = [f"{len(names) - FAULTS_NAMED_MAX} faults", *names[-FAULTS_NAMED_MAX:]]
+    opening = f"They had agreed at {agreed_s:.1f} s; then" if earlier_s else "Before that"
+    return f" {opening} came {join_words(names)}."
+
+
+def _report_divergence(audit: Audit, final: Audit | None, history: str) -> Verdict:
+    when = "At the end" if audit.is_final else f"At {audit.began_s:.1f} s"
+    later = f"still differed {audit.waited_s:.1f} s later.{history}"
+    if audit.keys:
+        summary = f"The replicas differ on {audit.differing:,} of {format_count(audit.keys, 'key')}."
+        sentences = [
+            (each.key, f"{when}, {_describe(each)}. All of them showed later writes, and {later}")
+            for each in audit.differences[:EXAMPLES_MAX]
+        ]
+    else:
+        summary = "The digests of the replicas differ."
+        sentence = f"{when}, {_describe(audit.differences[0])}. They {later}"
+        by_key = [each for each in final.differences if each.key is not None] if final else []
+        if by_key:
+            sentence += f" In the end they differed on {format_count(len(by_key), 'key')}: {_describe(by_key[0])}."
+        sentences = [(None, sentence)]
+    anomalies = [Anomaly(name=DIVERGED.name, guarantee=CONVERGENCE, sentence=text, key=key) for key, text in sentences]
+    return _build_verdict(summary, anomalies, {"anomalies": audit.differing, "differences": audit.differing})
+
+
+def _build_verdict(summary: str, anomalies: Sequence[Anomaly], counts: dict[str, int]) -> Verdict:
+    verdict = Verdict(checker=INFO.name, answer="invalid", summary=summary, anomalies=tuple(anomalies), counts=counts)
+    return with_facts(verdict, INFO)
+
+
+def _describe_lag(audit: Audit, node: str) -> str:
+    took_s = audit.ended_s - audit.began_s
+    example = min(audit.differences, key=lambda each: list(each.answers.values()).count(each.answers.get(node)))
+    return f"{node} had not caught up after a wait of {took_s:.1f} s without faults: {_describe(example)}."
+
+
+def _describe(difference: Difference) -> str:
+    """Say who has what, the smallest group first.
+
+    >>> _describe(Difference(key="w7", answers={"n1": "7", "n2": None, "n3": "7"}))
+    'n2 had nothing for w7, while n1 and n3 had 7'
+    """
+    nodes_by_value: dict[str | None, list[str]] = {}
+    for node, value in sorted(difference.answers.items()):
+        nodes_by_value.setdefault(value, []).append(node)
+    groups = sorted(nodes_by_value.items(), key=lambda group: len(group[1]))
+    first, *others = [f"{join_words(nodes)} had {'nothing' if value is None else value}" for value, nodes in groups]
+    if difference.element is not None:
+        first += f" for the element {difference.element} of {difference.key}"
+    elif difference.key is not None:
+        first += f" for {difference.key}"
+    return f"{first}, while {join_words(others)}"

@@ -1,0 +1,88 @@
+"""Ends a long computation at a deadline, at places that the computation chooses.
+
+    try:
+        with deadline_after(3.0):
+            problems = verify(history, verdict)      # its long loops call checkpoint()
+    except TimeIsUp:
+        ...
+
+The limit belongs to the current thread or task, so it need not be passed down. Nothing is interrupted: code between two
+checkpoints, such as an import, always finishes. Code without checkpoints runs in a process that can be killed; see
+`checkers.core.separate_process`.
+
+Source: the cancel scopes and checkpoints of Trio.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from itertools import chain, islice
+from typing import Final, TypeVar
+
+from splitbrain.base import clock
+
+now_ns: Callable[[], int] = clock.monotonic_ns
+"""The clock of deadlines and of the checkers' budgets. Tests replace it with processor time."""
+ITEMS_PER_CHECKPOINT: Final = 1024
+OVERTIME_S: Final = 1.0
+
+T = TypeVar("T")
+_deadline_ns: ContextVar[float | None] = ContextVar("deadline_ns", default=None)
+
+
+class TimeIsUp(BaseException):
+    """The deadline passed. It is a BaseException, so that `except Exception` does not take it for a failure."""
+
+
+@contextmanager
+def deadline_after(seconds: float | None) -> Iterator[None]:
+    """Make the checkpoints in the block raise `TimeIsUp` after `seconds`; None adds no limit.
+
+    If an enclosing block has an earlier deadline, that one stays.
+    """
+    deadline_ns = _deadline_ns.get()
+    if seconds is not None:
+        new_deadline_ns = now_ns() + seconds * 1e9
+        if deadline_ns is None or new_deadline_ns < deadline_ns:
+            deadline_ns = new_deadline_ns
+    token = _deadline_ns.set(deadline_ns)
+    try:
+        yield
+    finally:
+        _deadline_ns.reset(token)
+
+
+@contextmanager
+def overtime() -> Iterator[None]:
+    """Give the block at least OVERTIME_S, even after the deadline, so that it can write down a proof it has found."""
+    deadline_ns = _deadline_ns.get()
+    if deadline_ns is not None:
+        deadline_ns = max(deadline_ns, now_ns() + OVERTIME_S * 1e9)
+    token = _deadline_ns.set(deadline_ns)
+    try:
+        yield
+    finally:
+        _deadline_ns.reset(token)
+
+
+def checkpoint() -> None:
+    """Raise `TimeIsUp` if the deadline has passed."""
+    deadline_ns = _deadline_ns.get()
+    if deadline_ns is not None and now_ns() >= deadline_ns:
+        raise TimeIsUp
+
+
+def with_checkpoints(items: Iterable[T]) -> Iterator[T]:
+    """Iterate with a checkpoint now and then: for loops whose body is too short for one of its own.
+
+    It reads ahead, so the loop must not change `items`.
+    """
+    return chain.from_iterable(_read_batches(iter(items)))
+
+
+def _read_batches(items: Iterator[T]) -> Iterator[list[T]]:
+    while batch := list(islice(items, ITEMS_PER_CHECKPOINT)):
+        checkpoint()
+        yield batch

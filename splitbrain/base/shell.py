@@ -1,0 +1,93 @@
+"""Runs a shell command that the user wrote, and that may leave a program behind, such as a server that it restarts.
+
+    with ShellCommand("kubectl apply -f chaos.yaml") as command:
+        status = command.wait(30.0)
+
+The command has a session of its own, so Ctrl-C does not reach it. Its output goes to a file without a name, because a
+pipe would stay open as long as any program that it has started.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import tempfile
+from contextlib import suppress
+from typing import Final, Self
+
+from splitbrain.base import commands, redaction
+from splitbrain.base.errors import InfrastructureError
+
+QUOTE_MAX: Final = 200
+"""How many characters of the output a message quotes."""
+TAIL_BYTES: Final = 64 * 1024
+KILL_SESSION: Final = """
+session=$1
+kill -s KILL -- "-$session"
+for file in /proc/[0-9]*/stat; do
+    read -r line <"$file" || continue
+    set -- ${line##*) }
+    [ "$4" != "$session" ] || kill -s KILL -- "-$3"
+done
+"""
+"""A script that kills every process group of the session $1. Some programs, such as `timeout`, start a new group."""
+
+
+class ShellCommand:
+    """A command that runs during a `with` block. If it has not ended by then, its session is killed.
+
+    Args:
+        folder: Its working directory; None for that of this process.
+        quotes_output: Whether `describe` includes the last line that it printed.
+
+    Raises:
+        InfrastructureError: On entry, if no shell can be started there.
+    """
+
+    def __init__(self, text: str, folder: str | None = None, *, quotes_output: bool = True) -> None:
+        self._quotes_output = quotes_output
+        self._text = text
+        self._folder = folder
+
+    def __enter__(self) -> Self:
+        self._output = tempfile.TemporaryFile()
+        try:
+            self.process = subprocess.Popen(  # noqa: S603 - the command is the user's own
+                ["/bin/sh", "-c", self._text],
+                stdin=subprocess.DEVNULL,
+                stdout=self._output,
+                stderr=subprocess.STDOUT,
+                cwd=self._folder,
+                start_new_session=True,
+            )
+        except OSError as error:
+            self._output.close()
+            raise InfrastructureError(f"A command cannot be started: {error.filename}: {error.strerror}.") from error
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        if self.process.poll() is None:
+            with suppress(ProcessLookupError):
+                os.killpg(self.process.pid, signal.SIGKILL)
+            with suppress(InfrastructureError):
+                commands.run(["/bin/sh", "-c", KILL_SESSION, "kill", str(self.process.pid)])
+            self.process.wait()
+        self._output.close()
+
+    def wait(self, timeout_s: float) -> int | None:
+        """Return its exit status; None if it still runs after this time."""
+        with suppress(subprocess.TimeoutExpired):
+            return self.process.wait(timeout_s)
+        return None
+
+    def describe(self) -> str:
+        """Say how it ended, as in "gave exit status 1: no such pod". Passwords are masked."""
+        status = self.process.poll()
+        ending = "did not end in time" if status is None else f"gave exit status {status}"
+        if not self._quotes_output:
+            return ending
+        size = os.fstat(self._output.fileno()).st_size
+        tail = os.pread(self._output.fileno(), TAIL_BYTES, max(0, size - TAIL_BYTES)).decode(errors="replace")
+        last_line = redaction.redact(redaction.redact_command(tail.strip().rpartition("\n")[2]))
+        return f"{ending}: {last_line[-QUOTE_MAX:]}" if last_line else ending

@@ -1,0 +1,121 @@
+"""Sequences of events that are not all in memory: a file that is read on demand, and a subset of a history."""
+
+from __future__ import annotations
+
+import os
+from bisect import bisect_right
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, BinaryIO, Final, overload
+from weakref import finalize
+
+import msgspec
+
+from splitbrain.base.deadline import checkpoint
+from splitbrain.base.errors import HistoryError
+from splitbrain.base.memory import gc_paused
+from splitbrain.history.op import Op
+
+_OPS: Final = msgspec.json.Decoder(Op)
+_CACHED_BLOCKS_MAX: Final = 4
+
+
+class Events(Sequence[Op]):
+    """A sequence that decodes blocks of a file when they are accessed, and caches the last few.
+
+    Raises:
+        HistoryError: On access, if the file has changed since it was read.
+    """
+
+    def __init__(
+        self, path: Path, file: BinaryIO, starts: list[int], ends: list[int], firsts: list[int], count: int
+    ) -> None:
+        """Take over an open file.
+
+        Args:
+            path: Its name, for messages.
+            file: From `open_for_jumps`; closed together with this object.
+            starts, ends: The bytes where each block of lines begins and ends.
+            firsts: The index of each block's first event.
+            count: The total number of events.
+        """
+        self._path = path
+        self._starts = starts
+        self._ends = ends
+        self._firsts = firsts
+        self._count = count
+        self._descriptor = file.fileno()
+        self._stamp = self._read_stamp()
+        finalize(self, file.close)
+        self._cache: dict[int, list[Op]] = {}
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return list, (list(self),)  # another process does not have the file
+
+    def __len__(self) -> int:
+        return self._count
+
+    @overload
+    def __getitem__(self, index: int) -> Op: ...
+    @overload
+    def __getitem__(self, index: slice) -> Sequence[Op]: ...
+    def __getitem__(self, index: int | slice) -> Op | Sequence[Op]:
+        if isinstance(index, slice):
+            return [self[number] for number in range(*index.indices(self._count))]
+        number = index + self._count if index < 0 else index
+        if not 0 <= number < self._count:
+            raise IndexError(f"there are {self._count} events, none with index {index}")
+        block = bisect_right(self._firsts, number) - 1
+        if block not in self._cache:
+            if len(self._cache) >= _CACHED_BLOCKS_MAX:
+                oldest = next(iter(self._cache))
+                del self._cache[oldest]
+            self._cache[block] = self._decode(block)
+        return self._cache[block][number - self._firsts[block]]
+
+    def __iter__(self) -> Iterator[Op]:
+        for block in range(len(self._starts)):
+            yield from self._decode(block)
+
+    @gc_paused()
+    def _decode(self, block: int) -> list[Op]:
+        checkpoint()
+        if self._read_stamp() != self._stamp:
+            raise HistoryError(f"{self._path}: the file was changed while it was judged.")
+        # Threads and forked processes share the file's position, so each read says where it begins.
+        start = self._starts[block]
+        ops = _OPS.decode_lines(os.pread(self._descriptor, self._ends[block] - start, start))
+        first = self._firsts[block]
+        for index, op in enumerate(ops, first):
+            if op.index != index:
+                ops[index - first] = msgspec.structs.replace(op, index=index)
+        return ops
+
+    def _read_stamp(self) -> tuple[int, int]:
+        stat = os.fstat(self._descriptor)
+        return stat.st_size, stat.st_mtime_ns
+
+
+class EventSubset(Sequence[Op]):
+    """A subset of a history's events that keeps their original indices. Iteration skips the missing ones."""
+
+    def __init__(self, events: Mapping[int, Op], length: int) -> None:
+        self._events = dict(sorted(events.items()))
+        self._length = length
+
+    def __len__(self) -> int:
+        return self._length
+
+    @overload
+    def __getitem__(self, index: int) -> Op: ...
+    @overload
+    def __getitem__(self, index: slice) -> list[Op]: ...
+    def __getitem__(self, index: int | slice) -> Op | list[Op]:
+        if isinstance(index, slice):
+            return [self._events[i] for i in range(*index.indices(self._length)) if i in self._events]
+        if index < 0:
+            index += self._length
+        return self._events[index]
+
+    def __iter__(self) -> Iterator[Op]:
+        return iter(self._events.values())

@@ -1,0 +1,298 @@
+"""Turns the fault events of a history into windows that say when each fault was active.
+
+The process `NEMESIS` injects a fault with the operation `start-<kind>` and lifts it with `stop-<kind>`. The value of
+the completion says what was done, and gives the evidence:
+
+    {"fault": "partition-3", "kind": "partition", "nodes": ["n1"], "detail": "n1 n2 | n3 n4 n5",
+     "proven": true, "evidence": "n3 did not receive what n1 sent, probed 12 ms after the cut."}
+
+The completion of the stop carries the same "fault", or "all": true if it lifts all faults of its kind.
+
+A window opens when the injection is *invoked*, and closes when the lifting *completes*. In between, the fault may have
+been in force; outside, it certainly was not. In some stored runs, the stop carries the evidence of the start, as
+"was_in_force".
+
+An injection that ends `fail` did not happen, and neither did one that ends `info` with an error of NOT_DONE: there was
+no target. A lifting that ends `info` "nothing-to-lift" closes the window all the same, unproven.
+
+Limits: malformed fault events raise no error. A start without a usable completion still opens a window, which is
+unproven and named by its kind and number. A stop that matches no open window is ignored.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.verdicts.fault_facts import NO_KINDS, FaultFacts, find_facts
+
+NOT_DONE: Final = frozenset({"no-target", "nothing-to-cut", "unknown-fault"})
+"""The error codes with which the nemesis reports that it didn't attempt a fault."""
+NOTHING_TO_LIFT: Final = "nothing-to-lift"
+WITHOUT_PROOF: Final = "without_proof"
+"""The field of an injection that is true if its only evidence is the success of the user's command."""
+FILE_DAMAGE: Final = "file_damage"
+"""The field of a power failure's completion that lists for each node what became of its files."""
+CUT_SHORT: Final = "cut_short"
+"""The field of an injection that is true if a crash point in its phase came before it was complete."""
+ONLY_BYSTANDERS: Final = "only_bystanders"
+"""The field of a lifting that is true if only the packets of bystanders met the fault (`faults/encounters.py`)."""
+
+
+@dataclass(frozen=True)
+class FaultWindow:
+    """One fault, from the invocation of its injection to the completion of its lifting.
+
+    Attributes:
+        id: Such as "partition-3".
+        kind: Such as "partition" or "kill".
+        nodes: The nodes that it was aimed at.
+        program: The only program of these nodes that it was aimed at; "" for whole nodes.
+        crash_point: The file call that it waited for, as in "just after `dump` is renamed"; else "".
+        file_damage: Each node and what a power failure undid or tore there, as in ("n1", "log is torn").
+        detail: A description for people, such as "n1 n2 | n3 n4 n5".
+        roles, phase: The role of each node, and what the cluster was doing, when the fault was injected; empty if
+            that is unknown (`splitbrain.history.circumstances`).
+        start_ns, stop_ns: Times since the start of the run; `stop_ns` is None if it was never lifted. A history without
+            times has 0 and None.
+        start_index, stop_index: The same two moments as indexes of events.
+        injected_proven: Whether evidence shows that it took effect.
+        lifted_proven: Whether evidence shows that it was lifted.
+        evidence: Sentences, first those about the injection.
+        reached: Whether the servers ran into it; None if that isn't counted (`harness.faults.encounters`).
+        is_unmet: Whether the servers' encounters with it were counted, and there was none. If it was too short to
+            expect one, `reached` is None all the same.
+        only_bystanders: Whether all packets that met it were from or to services that are neither called nor hit.
+        lifting_ns: When the first attempt to lift it began; 0 if there was none.
+        is_cut_short: Whether a crash point in its phase came before its injection was complete.
+        hit_nothing: Whether the servers that it was to end or to pause had all exited already.
+        certain_from, certain_until: It was certainly in force between these two events: the completion of the
+            injection, and the first attempt to lift it (None if there was none).
+        refutation: A sentence that refutes the evidence, from `splitbrain.history.fault_effects`; else "".
+        stored_facts: The facts of its kind, if the history brings them. Use `facts`.
+    """
+
+    id: str
+    kind: str
+    nodes: tuple[str, ...] = ()
+    detail: str = ""
+    roles: tuple[str, ...] = ()
+    phase: str = ""
+    start_ns: int = 0
+    stop_ns: int | None = None
+    start_index: int = 0
+    stop_index: int | None = None
+    injected_proven: bool = False
+    lifted_proven: bool = False
+    evidence: tuple[str, ...] = ()
+    reached: bool | None = None
+    certain_from: int = 0
+    certain_until: int | None = None
+    refutation: str = ""
+    program: str = ""
+    crash_point: str = ""
+    file_damage: tuple[tuple[str, str], ...] = ()
+    is_unmet: bool = False
+    only_bystanders: bool = False
+    lifting_ns: int = 0
+    is_cut_short: bool = False
+    hit_nothing: bool = False
+    stored_facts: FaultFacts | None = None
+
+    @property
+    def facts(self) -> FaultFacts:
+        """What its kind does. If the history does not say, the registry is asked."""
+        return self.stored_facts or find_facts(self.kind)
+
+    @property
+    def had_effect(self) -> bool:
+        """Whether the injection is proven, and nothing shows that the system was unaffected."""
+        is_in_vain = self.reached is False or self.is_unmet or self.hit_nothing
+        return self.injected_proven and not is_in_vain and not self.refutation
+
+    @property
+    def proven(self) -> bool:
+        """Whether it had an effect and was lifted."""
+        return self.had_effect and self.lifted_proven
+
+    @property
+    def sides(self) -> tuple[tuple[str, ...], ...]:
+        """The groups of nodes that a complete partition separates; () for any other fault or shape.
+
+        A history writes them as "n2 | n1 n3 n4 n5", with the fault's own nodes first.
+        """
+        shape = self.detail
+        if self.crash_point:
+            shape, _, _ = shape.partition(f", {self.crash_point}")
+        sides = tuple(tuple(side.split()) for side in shape.split("|"))
+        if len(sides) < 2 or not all(sides) or sides[0] != tuple(self.nodes):
+            return ()
+        return sides
+
+    def overlaps(self, first_index: int, last_index: int) -> bool:
+        """Whether the fault may have been in force at some event index of [first_index, last_index]."""
+        return self.start_index <= last_index and (self.stop_index is None or first_index <= self.stop_index)
+
+
+def fault_windows(events: Iterable[Op], kinds: Mapping[str, FaultFacts] = NO_KINDS) -> list[FaultWindow]:
+    """Return the windows of a history, in order of injection. `kinds` is its `Header.fault_kinds`."""
+    builder = _WindowBuilder()
+    for op in events:
+        if op.process == NEMESIS and isinstance(op.f, str):
+            builder.add(op)
+    return [replace(window, stored_facts=kinds.get(window.kind)) for window in builder.windows.values()]
+
+
+class _WindowBuilder:
+    """Opens and closes windows as it follows the events of the nemesis."""
+
+    def __init__(self) -> None:
+        self.windows: dict[int, FaultWindow] = {}  # by the number of the injection
+        self._injections = 0
+        self._open: dict[str, int] = {}  # the numbers of the open windows, by fault id, oldest first
+        self._invocations: dict[str, Op] = {}  # the running ones, by function
+
+    def add(self, op: Op) -> None:
+        if op.f == LEADER_SEEN and _read_fields(op).get("node") is None:
+            # No node stands out, so the roles of earlier faults came from a wrong guess.
+            self.windows = {number: replace(window, roles=(), phase="") for number, window in self.windows.items()}
+        verb, _, kind = op.f.partition("-")
+        if not kind or verb not in ("start", "stop"):
+            return
+        if op.type == "invoke":
+            self._invocations[op.f] = op
+            if verb == "start":
+                # The fault may be active from here on, even if the injection never completes.
+                self._open[_provisional_id(kind)] = self._open_window(op, kind)
+            return
+        invocation = self._invocations.pop(op.f, None)
+        if verb == "start":
+            self._complete_injection(invocation, op, kind)
+        else:
+            self._complete_lifting(invocation or op, op, kind)
+
+    def _open_window(self, op: Op, kind: str) -> int:
+        self._injections += 1
+        number = self._injections
+        self.windows[number] = FaultWindow(
+            id=f"{kind}-{number}", kind=kind, start_ns=op.time or 0, start_index=op.index
+        )
+        return number
+
+    def _complete_injection(self, invocation: Op | None, op: Op, kind: str) -> None:
+        """Fill in a window from the completion of its injection, or drop it if the fault didn't happen."""
+        number = None
+        if invocation is not None:
+            number = self._open.pop(_provisional_id(kind), None)
+        if op.type == "fail" or _parse_error_code(op) in NOT_DONE:
+            if number is not None:
+                del self.windows[number]
+            return
+        if number is None:
+            number = self._open_window(op, kind)
+        fields = _read_fields(op)
+        window = replace(
+            self.windows[number],
+            id=_read_text(fields, "fault") or self.windows[number].id,
+            kind=_read_text(fields, "kind") or kind,
+            nodes=_read_names(fields, "nodes"),
+            program=_read_text(fields, "program"),
+            crash_point=_read_text(fields, "crash_point"),
+            file_damage=_read_file_damage(fields),
+            is_cut_short=fields.get(CUT_SHORT) is True,
+            detail=_read_text(fields, "detail"),
+            roles=_read_names(fields, "roles"),
+            phase=_read_text(fields, "phase"),
+            injected_proven=op.type == "ok" and fields.get("proven") is True,
+            evidence=_read_evidence(op, fields),
+            certain_from=op.index,
+        )
+        self.windows[number] = window
+        self._open[window.id] = number
+
+    def _complete_lifting(self, invocation: Op, op: Op, kind: str) -> None:
+        """Close the window that the completion names; without a name, the newest open one of its kind, or all."""
+        if op.type == "fail" and _parse_error_code(op) != NOTHING_TO_LIFT:
+            return  # the fault is still active
+        fields = _read_fields(op)
+        named_id = _read_text(fields, "fault")
+        if named_id:
+            if named_id in self._open:
+                self._close_window(named_id, invocation, op)
+            return
+        fault_ids = [fault_id for fault_id, number in self._open.items() if self.windows[number].kind == kind]
+        if fields.get("all") is not True:
+            fault_ids = fault_ids[-1:]
+        for fault_id in fault_ids:
+            self._close_window(fault_id, invocation, op)
+
+    def _close_window(self, fault_id: str, invocation: Op, op: Op) -> None:
+        number = self._open[fault_id]
+        window = self.windows[number]
+        fields = _read_fields(op)
+        reached = fields.get("reached")
+        if not isinstance(reached, bool):
+            reached = None
+        window = replace(
+            window,
+            injected_proven=window.injected_proven or fields.get("was_in_force") is True,
+            lifted_proven=op.type == "ok" and fields.get("proven") is True,
+            lifting_ns=window.lifting_ns or invocation.time or 0,
+            is_unmet=fields.get("unmet") is True or reached is False,
+            only_bystanders=fields.get(ONLY_BYSTANDERS) is True,
+            certain_until=window.certain_until or invocation.index,
+            reached=reached,
+            refutation=_read_text(fields, "refutation"),
+            evidence=window.evidence + _read_evidence(op, fields),
+        )
+        # An indeterminate lifting leaves the window open for the next attempt.
+        if op.type == "ok" or _parse_error_code(op) == NOTHING_TO_LIFT:
+            window = replace(window, stop_ns=op.time, stop_index=op.index)
+            del self._open[fault_id]
+        self.windows[number] = window
+
+
+def _provisional_id(kind: str) -> str:
+    """Name a fault whose injection has not completed yet, so that its id is unknown."""
+    return f"? {kind}"
+
+
+def _read_file_damage(fields: dict[str, Any]) -> tuple[tuple[str, str], ...]:
+    by_node = fields.get(FILE_DAMAGE)
+    if not isinstance(by_node, dict):
+        return ()
+    return tuple((str(node), phrase) for node in by_node for phrase in _read_names(by_node, node))
+
+
+def _parse_error_code(op: Op) -> str:
+    code, _, _ = (op.error or "").partition(":")
+    return code
+
+
+def _read_fields(op: Op) -> dict[str, Any]:
+    return op.value if isinstance(op.value, dict) else {}
+
+
+def _read_text(fields: dict[str, Any], name: str) -> str:
+    value = fields.get(name)
+    return value if isinstance(value, str) else ""
+
+
+def _read_names(fields: dict[str, Any], name: str) -> tuple[str, ...]:
+    value = fields.get(name)
+    if isinstance(value, str):
+        return (value,)
+    if isinstance(value, list | tuple):
+        return tuple(map(str, value))
+    return ()
+
+
+def _read_evidence(op: Op, fields: dict[str, Any]) -> tuple[str, ...]:
+    evidence = fields.get("evidence")
+    parts = evidence if isinstance(evidence, list | tuple) else [evidence]
+    sentences = tuple(str(part) for part in parts if part)
+    if sentences or not op.error:
+        return sentences
+    return (f"{op.f}: {op.error}",)

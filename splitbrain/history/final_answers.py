@@ -1,0 +1,103 @@
+"""Finds the nodes that should have answered the final reads, and did not.
+
+A refusal alone means nothing: many followers never serve reads, and a former leader is a follower. It counts only where
+the history shows that the node served reads side by side with others, before the first fault.
+
+    read at n1, n2, n1, n2, n1 → ok     kill n2, start n2     final reads at n2 → fail      n2 has not returned
+    read at n1, n1, n1, n2, n2 → ok     kill n2, start n2     final reads at n2 → fail      n2 may be a follower now
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from typing import Final, NamedTuple
+
+from splitbrain.history.op import FINAL_READS, NEMESIS, Op, encode_canonical
+
+HARMLESS_READS: Final = ("read", "txn", "contains")
+"""The functions of final reads that change nothing, and that a serving node does not refuse."""
+REPEATED_TURNS_MIN: Final = 3
+"""How often the answers must come back to an earlier node. A change of leader can cause one or two such turns."""
+SERVED_SHARE_MIN: Final = 0.8
+"""The share of reads that must have succeeded. Where followers refuse them, about half or more fail."""
+
+
+class Refusal(NamedTuple):
+    """A final read that did not succeed: its invocation, which names the node, and its error."""
+
+    read: Op
+    error: str
+
+
+class FinalAnswers(NamedTuple):
+    """How the nodes answered the final reads.
+
+    Attributes:
+        serving: The nodes that served at least one final read.
+        refusals: For each other node that was asked, the reads that it refused.
+    """
+
+    serving: set[str]
+    refusals: dict[str, list[Refusal]]
+
+
+def find_final_answers(events: Sequence[Op]) -> FinalAnswers:
+    """Sort the nodes by their answers to the final reads. A redirected read counts for the node that was asked."""
+    start = next((op.index for op in reversed(events) if op.f == FINAL_READS), len(events))
+    serving = set()
+    refusals: dict[str, list[Refusal]] = {}
+    invocations: dict[int | str, Op] = {}
+    for op in events[start:]:
+        if op.type == "invoke":
+            invocations[op.process] = op
+            continue
+        read = invocations.pop(op.process, None)
+        if read is None or read.f not in HARMLESS_READS:
+            continue
+        node = read.node or op.node
+        if node is None:
+            continue
+        if op.type == "ok":
+            serving.add(node)
+        else:
+            refusals.setdefault(node, []).append(Refusal(read, op.error or ""))
+    refusing_nodes = sorted(refusals.keys() - serving)
+    return FinalAnswers(serving=serving, refusals={node: refusals[node] for node in refusing_nodes})
+
+
+def find_lapsed(events: Sequence[Op], answers: FinalAnswers) -> list[str]:
+    """Find the nodes that served reads beside others before the first fault, but none of the final reads."""
+    if not answers.refusals:
+        return []
+    functions = {refusal.read.f for refusals in answers.refusals.values() for refusal in refusals}
+    completions = [op for op in _before_faults(events) if op.type != "invoke" and op.process != NEMESIS]
+    successes = [op for op in completions if op.type == "ok" and op.node]
+    if not served_side_by_side(successes):
+        return []
+    # Followers may pass writes on, and yet refuse reads.
+    reads = [op for op in completions if op.f in functions]
+    readers = [op.node for op in successes if op.f in functions]
+    if len(set(readers)) < 2 or len(readers) < SERVED_SHARE_MIN * len(reads):
+        return []
+    return [node for node in answers.refusals if node in readers]
+
+
+def served_side_by_side(successes: Sequence[Op]) -> bool:
+    """Whether several nodes served side by side, and not as the leaders of different times or keys."""
+    # Answers by n1, n1, n2, n1 are the turns n1, n2, n1, of which one is repeated.
+    turns = [node for node, _ in groupby(op.node for op in successes)]
+    repeated_turns = len(turns) - len(set(turns))
+    if repeated_turns < REPEATED_TURNS_MIN:
+        return False
+    nodes_by_key: dict[bytes, set[str | None]] = {}
+    for op in successes:
+        nodes_by_key.setdefault(encode_canonical(op.key), set()).add(op.node)
+    return any(len(nodes) > 1 for nodes in nodes_by_key.values())
+
+
+def _before_faults(events: Sequence[Op]) -> Iterator[Op]:
+    for op in events:
+        if op.process == NEMESIS and (op.f.startswith("start-") or op.f == FINAL_READS):
+            return
+        yield op

@@ -1,0 +1,85 @@
+"""Chooses the adapters for a foreign history, by the functions that occur in it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence, Set
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from splitbrain.history import normalize
+from splitbrain.history.foreign import (
+    final_reads,
+    jepsen_kafka,
+    jepsen_long_fork,
+    jepsen_nemesis,
+    jepsen_versions,
+    key_value,
+    maelstrom,
+)
+from splitbrain.history.header import Header
+from splitbrain.history.infer_model import EVENTUAL_MODELS, guess_model
+from splitbrain.history.op import NEMESIS
+from splitbrain.history.validate import WrittenEvent
+
+_INIT: Final = "init"
+"""The operation with which some of Jepsen's tests create their tables."""
+
+
+def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) -> tuple[list[WrittenEvent], Header]:
+    """Translate the events of another tool into ours.
+
+    Args:
+        events: In order.
+        header: What the file or the user says.
+        preferred: The models that the run's folder suggests.
+
+    Returns:
+        The events with their keys, and the header with the facts of their faults and with their model, which is "" if
+        that stays open.
+
+    Raises:
+        ArrangementError: The events cannot be translated.
+    """
+    model = header.model
+    events = jepsen_nemesis.translate(events)
+    header = replace(header, fault_kinds=jepsen_nemesis.list_facts(events) | header.fault_kinds)
+    functions = {event.f for event in events if event.process != NEMESIS}
+    if _has_bare_init(events, functions):
+        events = [event for event in events if event.f != _INIT]
+        functions.remove(_INIT)
+    if functions == {maelstrom.ECHO} and not model:
+        raise maelstrom.refuse_echo(events)
+    if maelstrom.is_broadcast(functions, model):
+        events = maelstrom.rename_broadcasts(events)
+        model = model or "eventual-set"
+    elif jepsen_kafka.is_kafka(events, functions, model):
+        events = jepsen_kafka.translate(events)
+        model = "kafka"
+    elif jepsen_long_fork.has_misnamed_transactions(events, functions, model):
+        model = model or jepsen_long_fork.choose_model(events)
+        events = jepsen_long_fork.rename_transactions(events)
+    elif jepsen_versions.has_versions(events, functions):
+        events = jepsen_versions.drop_versions(events)
+    elif key_value.has_other_names(functions, model):
+        events = key_value.rename_functions(events)
+    if "cas" in map(key_value.USUAL_FUNCTIONS.get, map(str.lower, functions)):
+        events = key_value.reshape_changes(events)
+    events = normalize.split_keys(events)
+    if model in EVENTUAL_MODELS or (not model and "add" in functions):
+        events = final_reads.mark_after_silence(events)
+    model = model or guess_model(events, preferred).model
+    if model in EVENTUAL_MODELS and final_reads.are_unknown(events):
+        events = final_reads.mark_without_times(events)
+        header = replace(header, final_reads="guessed")
+    if model == "eventual-set":
+        events = final_reads.unmark_repeated(events)
+    return events, replace(header, model=model)
+
+
+def _has_bare_init(events: Sequence[WrittenEvent], functions: Set[str]) -> bool:
+    """Whether there are inits among other operations, and none is given a value, which it might store."""
+    if not functions > {_INIT}:
+        return False
+    return all(event.value in (None, msgspec.UNSET) for event in events if event.f == _INIT and event.type == "invoke")

@@ -1,0 +1,180 @@
+"""Jepsen's nemesis, which logs each action as two `info` events: what it was asked to do, and what it did.
+
+    theirs                                                      ours
+    start-partition, stop-partition, and any start-X, stop-X    the same
+    kill, start                                                 start-kill, stop-kill
+    pause, resume                                               start-pause, stop-pause
+    bump-clock or strobe-clock, reset-clock                     start-clock-skew, stop-clock-skew
+    start, stop                                                 whichever fault the answer to the start shows
+
+One stop lifts all faults of its kind. No fault is proven, since Jepsen does not probe. Other actions stay as they are.
+
+Sources: jepsen.nemesis, jepsen.nemesis.combined and jepsen.nemesis.time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from splitbrain.history.foreign.edn import EdnError, read_edn
+from splitbrain.history.op import Op
+from splitbrain.history.validate import WrittenEvent, quote_value
+from splitbrain.verdicts.fault_facts import FaultFacts
+
+_ACTIONS: Final = {
+    "kill": "start-kill",
+    "restart": "stop-kill",
+    "pause": "start-pause",
+    "resume": "stop-pause",
+    "partition": "start-partition",
+    "heal": "stop-partition",
+    "bump-clock": "start-clock-skew",
+    "strobe-clock": "start-clock-skew",
+    "reset-clock": "stop-clock-skew",
+}
+_KINDS_BY_ANSWER: Final = {"isolated": "partition", "Cut off": "partition", "killed": "kill", "paused": "pause"}
+_FACTS: Final = {
+    "partition": FaultFacts(effect="cuts", noun="partition"),
+    "kill": FaultFacts(effect="kills", noun="kill"),
+    "pause": FaultFacts(effect="pauses", noun="pause"),
+    "clock-skew": FaultFacts(effect="shifts clocks", noun="clock skew"),
+}
+"""What the faults of Jepsen's own nemeses do."""
+_OLD_PARTITION: Final = "Cut off "
+"""Begins the answer of older versions, which is a string."""
+
+
+def translate(events: list[WrittenEvent]) -> list[WrittenEvent]:
+    """Return the events with their faults in our form. If the nemesis is not Jepsen's, they are unchanged."""
+    rows = [row for row, event in enumerate(events) if not event.is_client()]
+    if not is_jepsens([events[row] for row in rows]):
+        return events
+    translated = list(events)
+    translator = _ActionTranslator({events[row].f for row in rows})
+    for request_row, answer_row in _pair(events, rows):
+        answer = events[answer_row]
+        f = translator.translate(answer)
+        if not f:
+            continue
+        if request_row is not None:
+            translated[request_row] = replace(events[request_row], type="invoke", f=f)
+        outcome: Any = "info" if answer.error else "ok"
+        translated[answer_row] = replace(answer, type=outcome, f=f, value=_build_value(f, answer))
+    return translated
+
+
+def list_facts(events: Sequence[WrittenEvent]) -> dict[str, FaultFacts]:
+    """Return the facts of Jepsen's kinds of faults that occur in these translated events."""
+    functions = {event.f for event in events if not event.is_client()}
+    return {kind: facts for kind, facts in _FACTS.items() if f"start-{kind}" in functions}
+
+
+def is_jepsens(fault_events: Sequence[WrittenEvent | Op]) -> bool:
+    """Whether these events of a nemesis need `translate`."""
+    return bool(fault_events) and all(map(_is_in_jepsens_form, fault_events))
+
+
+def _is_in_jepsens_form(event: WrittenEvent | Op) -> bool:
+    has_our_fields = isinstance(event.value, dict) and ("fault" in event.value or "proven" in event.value)
+    return event.type == "info" and not has_our_fields
+
+
+def _pair(events: Sequence[WrittenEvent], rows: Sequence[int]) -> Iterator[tuple[int | None, int]]:
+    """Yield the rows of each request and its answer. An event that stands alone counts as an answer."""
+    waiting = None
+    for row in rows:
+        if waiting is not None and events[waiting].f == events[row].f:
+            yield waiting, row
+            waiting = None
+            continue
+        if waiting is not None:
+            yield None, waiting
+        waiting = row
+    if waiting is not None:
+        yield None, waiting
+
+
+class _ActionTranslator:
+    """Translates the functions of a nemesis. What `start` and `stop` mean depends on the others."""
+
+    def __init__(self, functions: set[str]) -> None:
+        self._functions = functions
+        self._started_kind = ""
+
+    def translate(self, answer: WrittenEvent) -> str:
+        """Return `start-<kind>` or `stop-<kind>`; "" if the action is unknown."""
+        verb, _, target = answer.f.partition("-")
+        if answer.f in _ACTIONS:
+            return _ACTIONS[answer.f]
+        if answer.f == "start":
+            kind = _find_kind(answer.value)
+            if kind:
+                self._started_kind = kind
+                return f"start-{kind}"
+        if answer.f == "stop":
+            return f"stop-{self._started_kind}" if self._started_kind else ""
+        matching_kill = f"kill-{target}".rstrip("-")  # `start` undoes `kill`, and `start-pd` undoes `kill-pd`
+        if verb == "start" and matching_kill in self._functions:
+            return "stop-kill"
+        if verb in ("kill", "pause", "resume"):  # as in kill-pd, which names a program
+            return _ACTIONS[verb]
+        if verb in ("start", "stop") and target:
+            return f"{verb}-partition" if target.startswith("partition") else answer.f
+        return ""
+
+
+def _find_kind(value: Any) -> str:
+    """Find the kind of fault that the answer to a bare `start` shows; "" if it shows none."""
+    if value is msgspec.UNSET:
+        return ""
+    text = msgspec.json.encode(value).decode()
+    for word, kind in _KINDS_BY_ANSWER.items():
+        if word in text:
+            return kind
+    return ""
+
+
+def _build_value(f: str, answer: WrittenEvent) -> dict[str, Any]:
+    """Build the value of a completion; see `splitbrain.history.faults`."""
+    value = None if answer.value is msgspec.UNSET else answer.value
+    quoted = answer.error or quote_value(value)
+    fields: dict[str, Any] = {"evidence": f"Jepsen's nemesis answered {answer.f} with {quoted}."}
+    if f.startswith("stop-"):
+        fields["all"] = True
+    elif f == "start-partition":
+        fields |= _describe_partition(_find_grudge(value))
+    elif isinstance(value, dict) and f in ("start-kill", "start-pause", "start-clock-skew"):
+        fields["nodes"] = sorted(value)
+    return fields
+
+
+def _find_grudge(value: Any) -> dict[str, set[str]]:
+    """Find Jepsen's "grudge": for each node, the nodes whose packets it drops. Empty if the answer has none."""
+    if isinstance(value, str) and value.startswith(_OLD_PARTITION):
+        try:
+            value = read_edn(value.removeprefix(_OLD_PARTITION)).values
+        except EdnError:
+            return {}
+    grudge = value[-1] if isinstance(value, list) and value else None
+    if not isinstance(grudge, dict):
+        return {}
+    return {node: set(map(str, dropped)) for node, dropped in grudge.items() if isinstance(dropped, list)}
+
+
+def _describe_partition(grudge: dict[str, set[str]]) -> dict[str, Any]:
+    """Return the fields "nodes" and "detail" of a partition. A complete one has sides, the smallest first."""
+    if not any(grudge.values()):
+        return {"detail": "its shape was not recorded"}
+    nodes = set(grudge).union(*grudge.values())
+    # The partition is complete if the groups that the nodes can still hear do not overlap.
+    heard = {tuple(sorted(nodes - grudge.get(node, set()))) for node in nodes}
+    if sum(map(len, heard)) == len(nodes):
+        sides = sorted(heard, key=lambda side: (len(side), side))
+        return {"nodes": list(sides[0]), "detail": " | ".join(" ".join(side) for side in sides)}
+    deaf = sorted(node for node in grudge if grudge[node])
+    cuts = [f"{node} does not hear {' '.join(sorted(grudge[node]))}" for node in deaf]
+    return {"nodes": deaf, "detail": "; ".join(cuts)}

@@ -1,0 +1,630 @@
+"""Reads a history file, in our format or another tool's.
+
+    read_history(Path("store/latest"))                      a run directory: its history.jsonl
+    read_history(Path("history.jsonl"))                     ours, or any file with one JSON operation per line
+    read_history(Path("history.json"))                      a JSON array of operations
+    read_history(Path("history.edn"))                       Jepsen's; also its history.txt, jepsen.log or run folder
+    read_history(Path("porcupine.html"))                    the page that Porcupine draws
+
+The format is detected from the content, and any of them may be compressed with gzip. `fields`
+says what other fields than ours mean, `normalize` normalizes the events, `foreign`
+translates other tools' events, and `validate` validates them.
+
+One malformed line rejects the whole file, because skipping events could cause false violations. The
+exception is a truncated last line, which is how a killed run ends: it is dropped, and `History.truncated` says so.
+
+A long file with one operation per line that is certain to be well-formed is read into columns: see `columnar`.
+
+Limits: any other file is held in memory (about 200 bytes per event).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import islice, takewhile
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.errors import HistoryError
+from splitbrain.base.memory import gc_paused
+from splitbrain.base.output import escape_unencodable
+from splitbrain.history import normalize
+from splitbrain.history.fields import IGNORE, NO_NAMES, HarmlessFields, Names
+from splitbrain.history.files import NAMES, open_history, read_content, size_of
+from splitbrain.history.header import EDN_HEADER, Header
+from splitbrain.history.history import History
+from splitbrain.history.infer_model import guess_model
+from splitbrain.history.op import Op
+from splitbrain.history.ties import order_by_time
+from splitbrain.history.validate import (
+    UNREADABLE,
+    BrokenLine,
+    EventCheck,
+    MalformedError,
+    OverlapError,
+    WrittenEvent,
+    check_header,
+    decode_json,
+    decode_plain_lines,
+    describe_json_error,
+    is_header,
+    make_op,
+    number_lines,
+    parse_event,
+    parse_header,
+    quote_value,
+)
+from splitbrain.verdicts.fault_facts import read_facts
+
+_JSON_ARRAY: Final = re.compile(rb'\[\s*(\{\s*["}]|\])')
+"""Matches the start of an array of JSON objects, or an empty array."""
+_JSON_OBJECT: Final = re.compile(rb'\s*\{\s*(["}]|$)')
+_EDN_WITH_STRING_KEYS: Final = re.compile(
+    rb'[\[(]?\s*\{\s*"(?:[^"\\]|\\.)*"(?:\s*:(?!true|false|null)[a-zA-Z]|\s+[^\s:])'
+)
+"""Tells an EDN map with string keys from JSON: its first key is followed by a keyword, or by no colon at all."""
+_LOG_LINE: Final = re.compile(rb"\[(?:\d{4}-\d\d-|INFO\b|WARN\b)")
+"""Tells a line of a log that begins with a bracket from an EDN vector."""
+_BINARY_TEST: Final = b"JEPSEN\0"
+"""The first bytes of Jepsen's binary file, test.jepsen."""
+_BOM: Final = b"\xef\xbb\xbf"
+"""The byte order mark that some programs put before UTF-8."""
+_HEADER_BYTES_MAX: Final = 4 << 20
+_START_BYTES: Final = 4096
+"""How much of a file is used to detect its format."""
+_OWN_FIELDS: Final = ("version", "token", "applied")
+"""Fields that mean something else, if anything, in a run folder of Jepsen: its clients add what they like."""
+_TEXT_NAMES: Final = ("history.txt", "history.txt.gz", "jepsen.log", "jepsen.log.gz")
+"""Where older or unfinished runs of Jepsen have their history."""
+_NO_PROCESSES: Final = "No event names its process, so each operation counts as a session of its own."
+LONG: Final = 512 << 10
+"""The file size in bytes from which reading into columns pays off."""
+
+
+@dataclass
+class _ParsedFile:
+    """A parsed file, before its events are sorted and validated.
+
+    Attributes:
+        find_line: Maps an event's position in the file to its line number.
+        broken: The line and the error at which parsing stopped, if it did.
+        truncated: See `History.truncated`.
+        lines: The line number of every event, if reports are to name them.
+        notes: See `History.notes`.
+    """
+
+    events: list[WrittenEvent]
+    find_line: Callable[[int], int]
+    header: Header = field(default_factory=Header)
+    broken: BrokenLine | None = None
+    truncated: str = ""
+    lines: Sequence[int] = ()
+    notes: tuple[str, ...] = ()
+
+
+class _LineError(Exception):
+    """A line is malformed. `read_history` adds the file's name and raises a `HistoryError`."""
+
+    def __init__(self, line: int, problem: object) -> None:
+        super().__init__(str(problem))
+        self.line = line
+
+
+@gc_paused()
+def read_history(
+    path: Path,
+    changes: Mapping[str, Any] | None = None,
+    preferred: Sequence[str] = (),
+    names: Names = NO_NAMES,
+    bytes_max: int = 0,
+) -> History:
+    """Read a history file or a run directory; see the module docstring for the formats.
+
+    Args:
+        path: A history file, or the directory of a splitbrain or Jepsen run.
+        changes: Header fields to override.
+        preferred: Models to choose from, if the operations leave the model open.
+        names: What the file calls our fields and functions.
+        bytes_max: As for `read_content`.
+
+    Raises:
+        HistoryError: The file is unreadable or malformed. The message names the file and the line.
+    """
+    is_folder = find_run_folder(path) is not None
+    path = find_history_file(path)
+    changes = changes or {}
+    try:
+        if size_of(path) >= LONG and names == NO_NAMES:
+            history = _read_long(path, changes)
+            if history is not None:
+                return history
+        raw = read_content(path, bytes_max)
+    except FileNotFoundError as error:
+        raise HistoryError(f"{path}: no such file.") from error
+    except OSError as error:
+        raise HistoryError(f"{path}: the history cannot be read: {error.strerror}.") from error
+    ignored_fields = _OWN_FIELDS if is_folder else ()
+    try:
+        file = _parse(path, raw.removeprefix(_BOM), names, ignored_fields)
+        return _build_history(file, override_header(path, file.header, changes), preferred)
+    except _LineError as error:
+        if is_folder and path.is_symlink():  # a stranger's link may point to a secret, which must not be quoted
+            raise HistoryError(f"{path} is a link to a file that is no history from line {error.line} on.") from error
+        raise HistoryError(f"{path}, line {error.line}: {error}.") from error
+    except MalformedError as error:
+        raise HistoryError(f"{path}: {error}.") from error
+
+
+def override_header(path: Path, header: Header, changes: Mapping[str, Any]) -> Header:
+    """Override fields of the header of the file `path`, and validate the result.
+
+    The history of a run also gets the facts of its faults, from the file beside it.
+
+    Raises:
+        HistoryError: The resulting header is invalid.
+    """
+    if path.name in NAMES and not header.fault_kinds:
+        header = msgspec.structs.replace(header, fault_kinds=read_facts(path.parent))
+    header = msgspec.structs.replace(header, **changes)
+    try:
+        check_header(header)
+    except MalformedError as error:
+        raise HistoryError(f"{path}: {error}.") from error
+    return header
+
+
+def _parse(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str]) -> _ParsedFile:
+    """Detect the format and parse. `ignored_fields` names fields to leave out of EDN that has no header."""
+    start = raw[:_START_BYTES].lstrip()
+    if not start:
+        raise HistoryError(f"{path}: the file is empty; wanted a history.")
+    if start.startswith(_BINARY_TEST):
+        raise HistoryError(f"{path}: Jepsen's binary format is not read; wanted its history.edn or history.txt.")
+    if _EDN_WITH_STRING_KEYS.match(start):
+        return _read_edn(path, raw, names, ignored_fields)
+    if _JSON_ARRAY.match(start):
+        return _read_array(raw, names)
+    if _is_json_lines(start):
+        return _read_lines(path, raw, names)
+    if start[:1] in b"[({#;" and not _LOG_LINE.match(start):
+        return _read_edn(path, raw, names, ignored_fields)
+    if names != NO_NAMES:
+        raise HistoryError(f"{path}: --names is about the fields of JSON and EDN, and this is neither: leave it out.")
+    if start.lower().startswith((b"<!doctype html", b"<html")):
+        return _read_page(raw)
+    return _read_text(path, raw)
+
+
+def _is_json_lines(start: bytes) -> bool:
+    """Whether a text that begins like this has one JSON object per line."""
+    return _JSON_OBJECT.match(start) is not None and not _EDN_WITH_STRING_KEYS.match(start.lstrip())
+
+
+def read_header(path: Path) -> tuple[Header | None, int] | None:
+    """Read the first line of a JSON lines file.
+
+    Returns:
+        The header, or None if the file has none, and the byte offset of the first event. None for other formats.
+
+    Raises:
+        MalformedError: The first line is malformed.
+    """
+    with open_history(path) as file:
+        first_line = file.readline(_HEADER_BYTES_MAX)
+    text = first_line.removeprefix(_BOM)
+    if not _is_json_lines(text):
+        return None
+    fields = decode_json(text)
+    if is_header(fields):
+        return parse_header(fields), len(first_line)
+    bom_length = len(first_line) - len(text)
+    return None, bom_length
+
+
+def _read_long(path: Path, changes: Mapping[str, Any]) -> History | None:
+    """Read a long JSON lines file into columns, or return None if it needs the plain reader."""
+    from splitbrain.history.columnar import read_columns
+
+    try:
+        header_and_offset = read_header(path)
+    except MalformedError:
+        return None
+    if header_and_offset is None:
+        return None
+    header, offset = header_and_offset
+    history = read_columns(path, offset, override_header(path, header or Header(), changes))
+    if history is None or history.header.splitbrain:
+        return history
+    from splitbrain.history.foreign.jepsen_nemesis import is_jepsens
+
+    return None if is_jepsens(history.fault_events) else history
+
+
+# ── run folders ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def find_run_folder(path: Path) -> Path | None:
+    """Return `path` if it is a directory, and its parent if it is the history of a run of Jepsen; else None."""
+    if path.is_dir():
+        return path
+    is_history = path.name in (*NAMES, *_TEXT_NAMES)
+    if is_history and any(path.with_name(name).is_file() for name in ("jepsen.log", "results.edn")):
+        return path.parent
+    return None
+
+
+def find_history_file(path: Path) -> Path:
+    """Find the history file in a splitbrain or Jepsen run directory. Any other path is returned unchanged."""
+    if not path.is_dir():
+        return path
+    files = _list_histories(path)
+    if not files:
+        raise HistoryError(_describe_folder(path))
+    # Jepsen writes its files at the end, so a run that was killed then may leave an empty one.
+    return next((file for file in files if file.stat().st_size), files[0])
+
+
+def follow_latest(path: Path) -> Path:
+    """Return the run `latest` of a folder of runs. Any other path is returned unchanged."""
+    if path.is_dir() and not _list_histories(path) and _list_histories(path / "latest"):
+        return path / "latest"
+    return path
+
+
+def _list_histories(folder: Path) -> list[Path]:
+    return [folder / name for name in (*NAMES, *_TEXT_NAMES) if (folder / name).is_file()]
+
+
+def _describe_folder(path: Path) -> str:
+    """Say what a folder without a history has instead."""
+    try:
+        inside = [*path.glob("*/"), *path.glob("*/*/")]
+        runs = [folder for folder in inside if not folder.is_symlink() and _list_histories(folder)]
+    except OSError:
+        runs = []
+    if runs:
+        newest = max(runs, key=lambda run: run.name)  # runs are named by their time
+        return f"{path} is a folder of runs, not a run: name one, such as {newest}."
+    if (path / "test.jepsen").exists() or (path / "test.fressian").exists():
+        return f"{path} has the run only in Jepsen's binary format, which is not read; wanted its history.edn."
+    return (
+        f"{path} is a folder without a history: neither history.jsonl nor history.edn is in it, nor history.txt or"
+        " jepsen.log."
+    )
+
+
+# ── formats ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _read_lines(path: Path, raw: bytes, names: Names) -> _ParsedFile:
+    """Parse one JSON object per line; the first may be a header."""
+    whole, is_cut = drop_cut_line(raw)
+
+    # `body` is the text of the events. It begins in line `body_line`, after any blank lines and the header.
+    body = whole.lstrip()
+    body_line = whole.count(b"\n", 0, len(whole) - len(body)) + 1
+    first_line, _, rest = body.partition(b"\n")
+    header = _parse_header_line(body_line, first_line) if first_line else None
+    if header is not None:
+        body = rest
+        body_line += 1
+
+    other_fields = HarmlessFields()
+    events = decode_plain_lines(body) if names == NO_NAMES and other_fields.accept(body) else None
+    if events is None:
+        file = _read_json_objects(number_lines(body, body_line), names)
+    else:
+        file = _ParsedFile(
+            events=events,
+            find_line=lambda position: find_event_line(body.split(b"\n"), body_line, position),
+            notes=other_fields.notes,
+        )
+    truncated = ""
+    if is_cut:
+        if not file.events and header is None:
+            raise _LineError(1, "there is not one whole operation in the file; wanted a history")
+        truncated = describe_truncation(path, whole.count(b"\n") + 1, len(file.events))
+    return replace(file, header=header or file.header, truncated=truncated)
+
+
+def _read_array(raw: bytes, names: Names) -> _ParsedFile:
+    """Parse a JSON array of operations; the first element may be a header."""
+    elements = _split_array(raw)
+    header = _parse_header_line(*elements[0]) if elements else None
+    if header is not None:
+        del elements[0]
+    file = _read_json_objects(elements, names)
+    return replace(file, header=header or file.header)
+
+
+def _read_page(raw: bytes) -> _ParsedFile:
+    """Parse the page that Porcupine draws."""
+    from splitbrain.history.foreign.porcupine import read_page
+
+    records, line = read_page(raw.decode("utf-8", errors="replace"))
+    return replace(_read_objects(records, [line] * len(records), NO_NAMES), lines=())
+
+
+def _read_json_objects(texts: Sequence[tuple[int, bytes]], names: Names) -> _ParsedFile:
+    """Parse (line number, JSON text) pairs, up to the first malformed one."""
+    objects = []
+    broken = None
+    for line, text in with_checkpoints(texts):
+        try:
+            objects.append(decode_json(text))
+        except MalformedError as error:
+            broken = BrokenLine(line, error)
+            break
+    file = _read_objects(objects, [line for line, _ in texts], names)
+    return replace(file, broken=file.broken or broken, lines=())
+
+
+def _read_objects(objects: Sequence[Any], lines: Sequence[int], names: Names) -> _ParsedFile:
+    """Turn the decoded objects of a file into events, up to the first malformed one. `lines` has the line of each."""
+    records = list(takewhile(lambda fields: isinstance(fields, dict), objects))
+    other_fields = HarmlessFields()
+    header = Header()
+    has_plain_times = {type(fields.get("time")) for fields in records}.isdisjoint((float, str))
+    if names == NO_NAMES and has_plain_times and other_fields.accept_objects(records):
+        notes = other_fields.notes
+    else:
+        from splitbrain.history.foreign.records import RecordError, translate
+
+        try:
+            translation = translate(records, names)
+        except RecordError as error:
+            raise _LineError(lines[error.row], error) from error
+        objects = [*translation.events, *objects[len(records) :]]
+        lines = [*(lines[row] for row in translation.rows), *lines[len(records) :]]
+        notes = translation.notes
+        if translation.has_mismatches:
+            header = Header(fail_cas="mismatch")
+
+    events: list[WrittenEvent] = []
+    broken = None
+    for position, fields in enumerate(with_checkpoints(objects)):
+        try:
+            events.append(parse_event(fields))
+        except MalformedError as error:
+            broken = BrokenLine(lines[position], error)
+            break
+    return _ParsedFile(
+        events=events, find_line=lines.__getitem__, header=header, broken=broken, lines=lines, notes=notes
+    )
+
+
+def _split_array(raw: bytes) -> list[tuple[int, bytes]]:
+    """Return the line number and the text of each element of a JSON array."""
+    try:
+        items = msgspec.json.decode(raw, type=list[msgspec.Raw])
+    except UNREADABLE as error:
+        position = re.search(r"\(byte (\d+)\)", str(error))
+        offset = int(position[1]) if position else len(raw)
+        line = raw.count(b"\n", 0, offset) + 1
+        raise _LineError(line, f"this is not a whole JSON array: {describe_json_error(error)}") from error
+    elements: list[tuple[int, bytes]] = []
+    end = 0  # of the previous element
+    line = 1
+    for item in with_checkpoints(items):
+        text = bytes(item)
+        start = raw.index(text, end)
+        line += raw.count(b"\n", end, start)
+        elements.append((line, text))
+        end = start + len(text)
+        line += text.count(b"\n")
+    return elements
+
+
+def drop_cut_line(raw: bytes) -> tuple[bytes, bool]:
+    """Drop a last line that has no line feed and is not JSON. Returns the rest, and whether a line was dropped."""
+    end = raw.rfind(b"\n") + 1
+    last_line = raw[end:]
+    if not last_line.strip():
+        return raw, False
+    try:
+        msgspec.json.decode(last_line)
+    except RecursionError:  # it is nested too deeply, which the validation reports
+        return raw, False
+    except UNREADABLE:
+        return raw[:end], True
+    return raw, False
+
+
+def find_event_line(lines: Iterable[bytes], first: int, position: int) -> int:
+    """Return the line number of an event, skipping blank lines.
+
+    Args:
+        lines: The lines of the file after its header.
+        first: The number of the first of them.
+        position: Which event to find, from 0.
+    """
+    event_lines = (number for number, text in enumerate(lines, first) if text.strip())
+    return next(islice(event_lines, position, None))
+
+
+def describe_truncation(path: Path, line: int, count: int) -> str:
+    """Format `History.truncated` for the file `path` that ends inside `line`, after `count` complete events."""
+    return f"{escape_unencodable(path.name)} was cut off inside line {line}; events kept: the {count} before it."
+
+
+def _parse_header_line(line: int, text: bytes) -> Header | None:
+    """Parse the first line of a file as its header. Returns None if the line is an event."""
+    try:
+        fields = decode_json(text)
+        return parse_header(fields) if is_header(fields) else None
+    except MalformedError as error:
+        raise _LineError(line, error) from error
+
+
+def _read_edn(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str]) -> _ParsedFile:
+    """Parse Jepsen's history.edn: one vector of maps, or one map per line."""
+    from splitbrain.history.foreign.edn import EdnError, read_edn
+
+    text = raw.decode("utf-8", errors="replace")
+
+    def line_at(offset: int) -> int:
+        return text.count("\n", 0, offset) + 1
+
+    try:
+        edn = read_edn(text)
+    except EdnError as error:
+        raise _LineError(line_at(error.offset), f"this is not EDN: {error.problem}") from error
+    operations = edn.operations()
+
+    # The header is a comment in the first line, or the first map.
+    header = None
+    if raw.startswith(EDN_HEADER):
+        first_line, _, _ = raw.partition(b"\n")
+        header = _parse_header_line(1, first_line.removeprefix(EDN_HEADER))
+    elif operations and is_header(operations[0]):
+        try:
+            header = parse_header(operations[0])
+        except MalformedError as error:
+            raise _LineError(line_at(edn.start(operations[0])), error) from error
+        operations = operations[1:]
+
+    if header is None:
+        present = [name for name in ignored_fields if any(isinstance(op, dict) and name in op for op in operations)]
+        names = names._replace(fields=dict.fromkeys(present, IGNORE) | dict(names.fields))
+    file = _read_objects(operations, _find_lines(text, map(edn.start, operations)), names)
+    truncated = ""
+    if edn.cut_at is not None:
+        truncated = describe_truncation(path, line_at(edn.cut_at), len(file.events))
+    return replace(file, header=header or file.header, truncated=truncated)
+
+
+def _find_lines(text: str, offsets: Iterable[int]) -> list[int]:
+    """Turn ascending offsets in a text into line numbers."""
+    lines = []
+    line = 1
+    previous = 0
+    for offset in offsets:
+        line += text.count("\n", previous, offset)
+        previous = max(previous, offset)  # what is no map has the offset 0
+        lines.append(line)
+    return lines
+
+
+def _read_text(path: Path, raw: bytes) -> _ParsedFile:
+    """Parse Jepsen's history.txt or jepsen.log. Any other text is refused here."""
+    from splitbrain.history.foreign import jepsen_text
+
+    text = raw.decode("utf-8", errors="replace")
+    if not jepsen_text.is_table(text) and not jepsen_text.is_log(text):
+        start = raw.lstrip()
+        raise _LineError(
+            raw.count(b"\n", 0, len(raw) - len(start)) + 1,
+            f"found {quote_value(start[:_START_BYTES])}; wanted a history: one JSON operation per line,"
+            " a JSON array of operations, or Jepsen's history.edn, history.txt or jepsen.log",
+        )
+    try:
+        parsed = jepsen_text.read_text(text)
+    except jepsen_text.TextError as error:
+        raise _LineError(error.line, error) from error
+    if not parsed.events:
+        last_line = text.rstrip().count("\n") + 1
+        raise _LineError(last_line, "this log of Jepsen ends before any operation, so there is nothing to judge")
+    header = Header(fail_cas="mismatch") if parsed.is_porcupines else Header()
+    truncated = "" if parsed.cut_line is None else describe_truncation(path, parsed.cut_line, len(parsed.events))
+    return _ParsedFile(
+        events=parsed.events,
+        find_line=parsed.lines.__getitem__,
+        header=header,
+        truncated=truncated,
+        lines=parsed.lines,
+    )
+
+
+# ── from events to a history ─────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str]) -> History:
+    """Normalize and validate the events of a file.
+
+    Raises:
+        _LineError: The history is malformed.
+    """
+    try:
+        events, has_ties = normalize.sort_events(file.events, header)
+        is_reordered = bool(file.broken) and any(event.index != position for position, event in enumerate(events))
+        events = normalize.name_transactions(events)
+        lacks_processes = normalize.lacks_processes(events)
+        if lacks_processes:
+            events = normalize.add_processes(events)
+        events, header = _interpret(events, header, preferred)
+        count_before = len(events)
+        events, is_unordered = normalize.add_invocations(events)
+        has_new_invocations = len(events) > count_before
+        if (has_new_invocations or lacks_processes) and not is_unordered and normalize.is_ordered_by_time(file.events):
+            events, has_ties = order_by_time(events)
+    except normalize.ArrangementError as error:
+        if file.broken:
+            raise _LineError(*file.broken) from error
+        raise _LineError(file.find_line(error.index), error) from error
+
+    # Parsing stops at a broken line. An error in an earlier line is reported first, unless the events were
+    # rearranged: then that error may be due to the unread rest.
+    if file.broken and (is_reordered or len(events) > len(file.events)):
+        raise _LineError(*file.broken)
+
+    if is_unordered:
+        header = msgspec.structs.replace(header, order="session", level=header.level or "serializable")
+    elif has_ties and not header.order:
+        header = msgspec.structs.replace(header, order="time")
+    check_header(header)  # again, since the model may be known only now
+    ops, unknown_writes = _validate(file, events, header)
+    if file.broken:
+        raise _LineError(*file.broken)
+
+    lines = []
+    if file.lines:
+        lines = [file.lines[event.index] for event in events]
+    notes = (*file.notes, _NO_PROCESSES) if lacks_processes else file.notes
+    truncated = file.truncated or header.truncated
+    return History(header, ops, truncated=truncated, unknown=unknown_writes, lines=lines, notes=notes)
+
+
+def _interpret(
+    events: list[WrittenEvent], header: Header, preferred: Sequence[str]
+) -> tuple[list[WrittenEvent], Header]:
+    """Translate the events into our form, split off their keys, and guess their model if the header has none."""
+    if header.splitbrain:
+        events = normalize.split_keys(events)
+        return events, msgspec.structs.replace(header, model=header.model or guess_model(events).model)
+    from splitbrain.history.foreign.adapt import adapt
+
+    return adapt(events, header, preferred)
+
+
+def _validate(file: _ParsedFile, events: list[WrittenEvent], header: Header) -> tuple[list[Op], tuple[int, ...]]:
+    """Validate the events. Returns them, and the indexes of the writes whose value was not recorded."""
+    check = EventCheck(header, lambda index: f"line {file.find_line(index)}")
+    ops: list[Op] = []
+    valueless_writes: dict[int | str, int] = {}  # by process, the position of a running write without a value
+    unknown_writes: list[int] = []
+    for position, written in enumerate(with_checkpoints(events)):
+        try:
+            event = check.take(written)
+        except MalformedError as error:
+            if isinstance(error, OverlapError):
+                separated = normalize.separate_overlaps(events)
+                if separated is not None:
+                    return _validate(file, separated, header)
+            raise _LineError(file.find_line(written.index), error) from error
+        # A write that is invoked without a value takes the value of its completion, if that has one.
+        if event.f == "write" and event.type == "invoke" and event.value is msgspec.UNSET:
+            valueless_writes[event.process] = position
+        elif event.process in valueless_writes:
+            invocation = valueless_writes.pop(event.process)
+            if event.value not in (None, msgspec.UNSET):
+                ops[invocation] = msgspec.structs.replace(ops[invocation], value=event.value)
+            elif event.type != "fail":
+                unknown_writes.append(invocation)
+        ops.append(make_op(event, position))
+    unknown_writes += valueless_writes.values()
+    return ops, tuple(sorted(unknown_writes))

@@ -1,0 +1,143 @@
+"""Exports a history as JSON lines (our own format) or as Jepsen's EDN.
+
+In EDN, keys are written as `[key value]`, as in Jepsen's independent tests. EDN has no header. If the operations alone
+would be judged differently, the first line is a comment with the header, which other tools skip. Reading an export back
+gives the same operations and the same verdict.
+
+Limits: strings are written as EDN strings, except for `:type`, `:f`, `:nemesis` and the functions of transaction steps.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import re
+from collections.abc import Iterator
+from typing import Any, BinaryIO, Final
+
+import msgspec
+
+from splitbrain.history.header import EDN_HEADER, Header
+from splitbrain.history.history import History
+from splitbrain.history.infer_model import guess_model
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.validate import shows_keys
+
+_KEYWORD: Final = re.compile(r"[A-Za-z*+!_?<>=.&%$|-][\w*+!?<>=.&%$|/#-]*\Z", re.ASCII)
+_SPECIAL_FLOATS: Final = {"nan": "##NaN", "inf": "##Inf", "-inf": "##-Inf"}
+TUPLE: Final = "jepsen.independent/tuple"
+_EVIDENT_MODELS: Final = ("", "cas-register", "kv", "register", "transactions")
+"""Models whose operations mean the same in the files of other tools."""
+_STEP_FUNCTIONS: Final = frozenset({"r", "rr", "rp", "w", "append", "read", "write"})
+"""Words that begin a step of a transaction; Jepsen has them as keywords."""
+
+
+def write_jsonl(history: History, stream: BinaryIO) -> None:
+    """Write the header and the events, one JSON object per line."""
+    stream.write(_encode_header(_complete_header(history)))
+    for op in _events_to_write(history, has_header=True):
+        stream.write(msgspec.json.encode(op) + b"\n")
+
+
+def write_edn(history: History, stream: BinaryIO) -> None:
+    """Write one EDN map per line, as in a `history.edn`."""
+    pair_prefix = _choose_pair_prefix(history)
+    has_header = _needs_header(history)
+    if has_header:
+        stream.write(EDN_HEADER + _encode_header(_complete_header(history)))
+    text = io.TextIOWrapper(stream, encoding="utf-8", newline="\n", write_through=True)
+    try:
+        for op in _events_to_write(history, has_header=has_header):
+            entries = [f":{name} {value}" for name, value in _format_fields(op, pair_prefix)]
+            text.write("{" + ", ".join(entries) + "}\n")
+    finally:
+        text.detach()
+
+
+def _complete_header(history: History) -> Header:
+    """Add what only the source file showed: the copy of a file that was cut off ends in a whole line."""
+    return msgspec.structs.replace(history.header, truncated=history.truncated)
+
+
+def _encode_header(header: Header) -> bytes:
+    return msgspec.json.encode(msgspec.structs.replace(header, splitbrain=1)) + b"\n"
+
+
+def _needs_header(history: History) -> bool:
+    """Whether the header says something that a reader would not take from the operations."""
+    header = _complete_header(history)
+    meaning = msgspec.structs.replace(
+        header, splitbrain=0, model="", workload="", plan="", source="", expected=None, fault_kinds={}
+    )
+    if meaning != Header() or header.model not in _EVIDENT_MODELS:
+        return True
+    return header.model not in ("", guess_model(history.events).model)
+
+
+def _events_to_write(history: History, *, has_header: bool) -> Iterator[Op]:
+    """Yield the events, leaving out the value of a write if it is unknown."""
+    unknown = frozenset(history.unknown)
+    # With our header, a failed compare-and-set counts as a mismatch only if its error says so.
+    must_name_mismatch = has_header and history.header.is_mismatch(None)
+    for op in history.events:
+        if op.index in unknown:
+            yield msgspec.structs.replace(op, value=msgspec.UNSET)
+        elif must_name_mismatch and op.f == "cas" and op.type == "fail" and not op.error:
+            yield msgspec.structs.replace(op, error="mismatch")
+        else:
+            yield op
+
+
+def _choose_pair_prefix(history: History) -> str | None:
+    """Return the prefix of each `[key value]`: a tag if a reader needs one, else "". None if there are no keys."""
+    clients = [op for op in history.events if op.process != NEMESIS]
+    if all(op.key is None for op in clients):
+        return None
+    are_keys_evident = not history.unknown and any(shows_keys(op.f, op.type, [op.key, op.value]) for op in clients)
+    return "" if are_keys_evident else f"#{TUPLE} "
+
+
+def _format_fields(op: Op, pair_prefix: str | None) -> Iterator[tuple[str, str]]:
+    """Yield the name and the EDN text of each field that an event has."""
+    yield "index", str(op.index)
+    if op.time is not None:
+        yield "time", str(op.time)
+    yield "type", f":{op.type}"
+    yield "process", f":{op.process}" if op.process == NEMESIS else format_edn(op.process)
+    yield "f", f":{op.f}" if _KEYWORD.match(op.f) else format_edn(op.f)
+    if op.value is msgspec.UNSET:
+        if op.key is not None:
+            yield "key", format_edn(op.key)
+    elif pair_prefix is not None and op.process != NEMESIS:
+        yield "value", pair_prefix + format_edn([op.key, op.value], steps=op.f == "txn")
+    else:
+        yield "value", format_edn(op.value, steps=op.f == "txn")
+    for name in ("node", "session", "version", "error", "token", "applied"):
+        value = getattr(op, name)
+        if value is not None:
+            yield name, format_edn(value)
+    if op.final:
+        yield "final?", "true"
+
+
+def format_edn(value: Any, *, steps: bool = False) -> str:
+    """Format a JSON value as EDN. With `steps`, the first word of each step of a transaction is a keyword."""
+    if value is None:
+        return "nil"
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, int | float):
+        text = repr(value)
+        return _SPECIAL_FLOATS.get(text, text)
+    if isinstance(value, str):
+        return json.dumps(value, ensure_ascii=False)
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{format_edn(key)} {format_edn(item)}" for key, item in value.items()) + "}"
+    format_element = _format_step if steps else format_edn
+    return "[" + " ".join(map(format_element, value)) + "]"
+
+
+def _format_step(step: Any) -> str:
+    if isinstance(step, list) and step and isinstance(step[0], str) and step[0] in _STEP_FUNCTIONS:
+        return "[" + " ".join([f":{step[0]}", *map(format_edn, step[1:])]) + "]"
+    return format_edn(step)

@@ -1,0 +1,65 @@
+"""When an option applies. The option declares a `Condition`, and `runs/ignored_options.py` evaluates it.
+
+Option("lease_ms", 250, "length of a lease", applies=when_option("lease", "monotonic", "wall"))
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Set
+from dataclasses import dataclass
+from typing import Final
+
+from splitbrain.plan import Plan, Setting
+from splitbrain.plan.flags import format_flag, format_setting
+
+
+@dataclass(frozen=True, kw_only=True)
+class RunTraits:
+    """What a condition can know about a run before it starts.
+
+    Attributes:
+        plan: The resolved plan.
+        operations: The `f` values that the workload can send.
+        fault_needs: What the plan's faults need, as in `FaultKind.needs`.
+        is_simulated: As in `EnvironmentKind`.
+        has_processes: Whether the environment controls the servers' processes.
+    """
+
+    plan: Plan
+    operations: Set[str]
+    fault_needs: Set[str]
+    is_simulated: bool
+    has_processes: bool
+
+
+@dataclass(frozen=True)
+class Condition:
+    """What a run must have for an option to apply.
+
+    Attributes:
+        needs: Completes the warning "--option does not apply: it needs …".
+        holds: Whether a run has that.
+        option: The other option that it depends on, if any. A hunt may vary that one.
+    """
+
+    needs: str
+    holds: Callable[[RunTraits], bool]
+    option: str = ""
+
+
+def when_option(name: str, *values: Setting) -> Condition:
+    """Return the condition that another option has one of these values."""
+    needs = f"{format_flag(name)} {' or '.join(map(format_setting, values))}"
+    return Condition(needs, lambda run: run.plan.options.get(name) in values, option=name)
+
+
+def when_set(name: str) -> Condition:
+    """Return the condition that another option is not empty."""
+    return Condition(format_flag(name), lambda run: bool(run.plan.options.get(name)))
+
+
+FAULTS: Final = Condition("a fault in --nemesis", lambda run: bool(run.plan.nemesis))
+CLOCK_FAULTS: Final = Condition("a clock fault in --nemesis", lambda run: "clocks" in run.fault_needs)
+TRANSACTIONS: Final = Condition(
+    "a workload with transactions, such as txn", lambda run: not run.operations.isdisjoint({"txn", "transfer"})
+)

@@ -1,0 +1,213 @@
+"""What the rest of splitbrain may know about an environment without importing or building it.
+
+An entry point in the group `splitbrain.environments` names an `EnvironmentKind`:
+
+    cloud = EnvironmentKind("Virtual machines.", "my_package.cloud:CloudEnvironment", is_remote=True)
+
+Code asks for a property, such as `is_simulated`, and never compares an environment's name.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pkgutil import resolve_name
+from typing import TYPE_CHECKING, Any, Literal
+
+from splitbrain.base import clock, registry
+from splitbrain.base.errors import PlanError
+from splitbrain.interfaces.progress import Tell, say_nothing
+from splitbrain.interfaces.protocols import Simulated
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections.abc import Callable, Mapping, Sequence
+    from contextlib import AbstractAsyncContextManager
+
+    from splitbrain.base.ledger import Ledger
+    from splitbrain.interfaces.protocols import Cluster, Option
+    from splitbrain.interfaces.system import System
+    from splitbrain.plan import Setting
+
+
+class Environment:
+    """A place where nodes run. Each environment is a subclass.
+
+    Attributes:
+        name: The name of its entry point.
+        options: Its command-line options. `cluster` receives their values together with the system's.
+        tell: Receives progress reports while a cluster is prepared; building images takes minutes.
+        needs: Which of `faults` the plan uses. What costs time or changes the servers is set up only if it is needed.
+        system: What the plan tests, for refusals that depend on it; None without a plan.
+        ledger: The run's undo log, for changes to the user's system; None outside a run.
+    """
+
+    name: str = ""
+    options: tuple[Option, ...] = ()
+    tell: Tell = staticmethod(say_nothing)
+    needs: frozenset[str] = frozenset()
+    system: System | None = None
+    ledger: Ledger | None = None
+
+    @property
+    def faults(self) -> frozenset[str]:
+        """Its fault interfaces ("net", "processes", "clocks", "disks"), CAPABILITIES, CRASH_POINTS and CLIENTS."""
+        return frozenset()
+
+    def cluster(
+        self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
+    ) -> AbstractAsyncContextManager[Cluster]:
+        """Return a context manager that starts `system` on the named `nodes`.
+
+        On exit it removes everything that it created, in reverse order, also after a failure.
+
+        Args:
+            options: The system's and the environment's options, by name.
+            run_id: Labels what is created, so that `splitbrain cleanup` can find it.
+
+        Raises:
+            InfrastructureError: On entry. It says what could not be provisioned, and what to do about it.
+        """
+        raise NotImplementedError
+
+    def list_targets(self, options: Mapping[str, Any]) -> Sequence[str]:
+        """Name the user's systems that a run would change; none if it creates its own cluster.
+
+        Before a run, the leftover faults of every ended run that shares one of these names are healed.
+        """
+        return ()
+
+    def register_secrets(self, options: Mapping[str, Any]) -> None:
+        """Register the credentials that the user's servers hold, and so may log, with `base/redaction.py`."""
+
+    def check_options(self, system: System, options: Mapping[str, Any]) -> None:
+        """Raise `PlanError` if the system cannot run with these options, on whichever machine."""
+
+    def describe_source(self, system: System, options: Mapping[str, Any]) -> list[str]:
+        """Return lines for `--dry` that say where the servers' programs will come from, if there is a choice."""
+        return []
+
+    def preloads_clocks(self, options: Mapping[str, Any]) -> bool:
+        """Whether clock faults load libfaketime into the servers, with a plan's options."""
+        return False
+
+    def choose_options_for_faults(self) -> Mapping[str, Setting]:
+        """Return the options with which a system gets the most kinds of faults here. Hunts start from them."""
+        return {}
+
+    def preflight(self, system: System) -> None:
+        """Check quickly whether it can run the system here, without starting anything.
+
+        Raises:
+            InfrastructureError: What is missing, and what to do about it.
+        """
+
+    def new_event_loop(self) -> asyncio.AbstractEventLoop:
+        """Create the event loop of one run. Its cluster, clients, interpreter and nemesis all share it."""
+        import asyncio  # here, since it would slow the start of `splitbrain check`
+
+        return asyncio.new_event_loop()
+
+    def now_ns(self) -> int:
+        """Read this environment's monotonic clock, which is virtual on `sim`."""
+        return clock.monotonic_ns()
+
+
+@dataclass(frozen=True)
+class CleanupRequest:
+    """What `splitbrain cleanup` asks an environment to remove.
+
+    Attributes:
+        run_id: Only what belongs to this run; None for all runs.
+        everything: Also what belongs to live runs.
+        images: Also the images that were built.
+        options: The options that the user gave to a remote environment, such as its machines.
+        skipped: The environment adds the ids of the runs that it left alone, because they may be alive.
+        report_manual: Gets a message for each leftover that only the user can remove; None keeps these for later.
+    """
+
+    run_id: str | None
+    everything: bool
+    images: bool
+    options: Mapping[str, Setting]
+    skipped: set[str] = field(default_factory=set)
+    report_manual: Callable[[str], None] | None = None
+
+
+@dataclass(frozen=True)
+class EnvironmentKind:
+    """Describes an environment. Call it to build one.
+
+    Classes and functions are given as "module:name", and imported on first use: the Docker SDK is slow to import.
+
+    Attributes:
+        summary: One sentence for `splitbrain list`.
+        implementation: The class that implements `Environment`.
+        takes: The arguments of its constructor.
+        examine: A function from the options to the diagnoses of `splitbrain doctor`; "" if there is none.
+        clean: A function for `splitbrain cleanup`; "" if there is none. It takes a `CleanupRequest`, removes what
+            killed runs left, and yields a sentence for each thing.
+        is_simulated: Runs use virtual time, and the same seed gives the same run.
+        is_remote: Nodes are other machines. The user lists them, and their clocks may differ from ours.
+        attaches: The servers are running already, so the environment does not start them.
+    """
+
+    summary: str
+    implementation: str
+    takes: tuple[Literal["seed", "base_image"], ...] = ()
+    examine: str = ""
+    clean: str = ""
+    is_simulated: bool = False
+    is_remote: bool = False
+    attaches: bool = False
+
+    def __call__(self, seed: int, base_image: str | None) -> Environment:
+        available = {"seed": seed, "base_image": base_image}
+        arguments = [available[name] for name in self.takes]
+        environment: Environment = resolve_name(self.implementation)(*arguments)
+        return environment
+
+    @property
+    def options(self) -> tuple[Option, ...]:
+        """The command-line options that the implementation declares in its class attribute `options`."""
+        return getattr(resolve_name(self.implementation), "options", ())
+
+    def why_unsuitable(self, system: System) -> str:
+        """Say why the system cannot run here, in words that follow its name in a sentence; "" if it can."""
+        if self.is_simulated:
+            return "" if isinstance(system, Simulated) else "cannot run in the simulation"
+        if self.attaches or system.has_start:
+            return ""
+        return "does not say how a real server starts: it has no method `start`"
+
+
+def find_environment(name: str) -> EnvironmentKind:
+    """Look up an environment by name.
+
+    Raises:
+        PlanError: There is none, or something else is registered under this name.
+    """
+    kind = registry.load("environments", name)
+    if not isinstance(kind, EnvironmentKind):
+        raise PlanError(f"The environment {name!r} is registered as {kind!r}, which is not an EnvironmentKind.")
+    return kind
+
+
+def environment_traits(name: object) -> EnvironmentKind:
+    """Like `find_environment`, but an unknown name gets the defaults: a stored run may come from another plug-in."""
+    if isinstance(name, str) and name in registry.names("environments"):
+        return find_environment(name)
+    return EnvironmentKind(summary="", implementation="builtins:object")
+
+
+def all_environments() -> dict[str, EnvironmentKind]:
+    """Return the installed environments by name. Simulated ones come first, because they work on every machine.
+
+    A plug-in that cannot be loaded is left out, so that the others still work. `splitbrain list environments` says why.
+    """
+    kinds = {}
+    for name in registry.names("environments"):
+        with suppress(PlanError):
+            kinds[name] = find_environment(name)
+    simulated = {name: kind for name, kind in kinds.items() if kind.is_simulated}
+    return simulated | kinds

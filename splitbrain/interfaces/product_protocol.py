@@ -1,0 +1,228 @@
+"""The interface between a product and the environment that runs it.
+
+The environment asks a product how a node starts (`Start`) and what the node reports about itself (`Status`). In return
+the product gets its nodes (`Node`), on which it can run programs, and the cluster that they form (`Members`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final, Protocol
+
+from splitbrain.base.errors import InfrastructureError
+
+CONNECT_S: Final = 2.0
+LOOPBACK: Final = "127.0.0.1"
+OFFICIAL: Final = "official"
+RECIPE: Final = "recipe"
+"""The values of `--image` that say where the product's image comes from, instead of naming one."""
+
+
+@dataclass(frozen=True)
+class Start:
+    """How one program of a node starts now. Docker, local processes and SSH all execute it.
+
+    Attributes:
+        command: The program's command line. It replaces the image's entrypoint, so that all images start alike.
+        files: Configuration files by name, as content or copied. They are written below `Node.files` before anything
+            runs, and every program of the node sees them.
+        before: Commands that run to completion first: initdb, pg_basebackup, format.
+        environment: Variables of the program and of the commands before it.
+        user: Who runs all of these; "" means root. The data folder and the files belong to the user of the node's
+            first program. A harness that is not root runs local processes as its own user.
+        shared_memory_mib: Size of /dev/shm in a container.
+        working_directory: "" means the image's own, and `Node.files` where there is no image.
+        ready_port: The name of a port that must accept connections before the node's next program starts.
+        restarts: Whether the program is expected to exit by itself. The harness then starts it again.
+        stop_signal: The name of the signal that asks the program to shut down. The image's own is ignored.
+        expected_exits: With `restarts`, the exit statuses that are expected; empty for all. Another is a violation.
+    """
+
+    command: Sequence[str]
+    files: Mapping[str, str | bytes | Path] = field(default_factory=dict)
+    before: Sequence[Sequence[str]] = ()
+    environment: Mapping[str, str] = field(default_factory=dict)
+    user: str = ""
+    shared_memory_mib: int = 64
+    working_directory: str = ""
+    ready_port: str = ""
+    restarts: bool = False
+    stop_signal: str = "SIGTERM"
+    expected_exits: Collection[int] = ()
+
+
+@dataclass(frozen=True)
+class Status:
+    """What a node reports about itself.
+
+    Attributes:
+        leads: Whether it believes that it leads.
+        term: The generation of the leader that it knows. Of two leaders, the one with the higher term is the real one.
+        missing: What keeps the node from serving, in a few words; "" if nothing does.
+        version: The version of the running server.
+        follows: The name of the node that it replicates; "" if it does not say. Among shards, this tells its own.
+    """
+
+    leads: bool
+    term: int = 0
+    missing: str = ""
+    version: str = ""
+    follows: str = ""
+
+
+@dataclass(frozen=True)
+class Digest:
+    """A summary of the data that one replica holds.
+
+    Attributes:
+        position: How far it has applied the log. Every write raises it.
+        text: Equal on all correct replicas that have caught up to the same position, such as a hash or a few counts.
+    """
+
+    position: int
+    text: str
+
+
+@dataclass(frozen=True)
+class Image:
+    """A container image.
+
+    Attributes:
+        name: The name with its tag, such as "redis:7.0".
+        digest: The hash of its content.
+        fall_back: Why it was built from a recipe although the product has an official image; "" if it was not.
+    """
+
+    name: str
+    digest: str
+    fall_back: str = ""
+
+
+class Node(Protocol):
+    """One node, as a product sees it.
+
+    Attributes:
+        name: "n1", "n2", ...
+        host: The address on which its programs listen, and at which other nodes and clients reach them.
+        ports: Port numbers by name; "client" is always there. Where nodes share a host, their ports differ.
+        data: The folder where the server keeps its data.
+        files: The folder that holds the files of `Start.files`.
+        has_data: Whether an earlier start left something in `data`.
+        members: The cluster that it belongs to.
+    """
+
+    name: str
+    host: str
+    ports: Mapping[str, int]
+    data: str
+    files: str
+    has_data: bool
+    members: Members
+
+    async def run(self, *command: str, timeout_s: float = 10.0) -> str:
+        """Run a command on the node, with the files, user and environment of its first program; return the output.
+
+        Raises:
+            RemoteError: The program failed. The message quotes its last lines.
+        """
+        ...
+
+    async def restart(self, *, wipe: bool = False) -> None:
+        """Kill all programs and start them again. `wipe` empties the data folder in between."""
+        ...
+
+    async def kill(self) -> None:
+        """Kill all programs. They stay down until `start`."""
+        ...
+
+    async def start(self) -> None:
+        """Start the programs that do not run."""
+        ...
+
+
+@dataclass
+class Members:
+    """The nodes that form a cluster, in order.
+
+    Attributes:
+        formed: Whether the cluster has served before. A node without data then joins instead of founding a cluster.
+        password: Random, and new in every run; "" for a cluster that somebody else has started. A server that can run
+            code or read files for a client must demand it. Pass it in files or variables: any user sees a command line.
+        behind: If these nodes have the addresses of a proxy: the same nodes at their own addresses.
+        name: The name of the table, topic or bucket that clients use.
+        login: Arguments for the product's driver that replace its own, from the URL in `--client`.
+    """
+
+    nodes: tuple[Node, ...]
+    formed: bool = False
+    password: str = field(default="", repr=False)
+    behind: Members | None = field(default=None, repr=False)
+    name: str = "splitbrain"
+    login: Mapping[str, Any] = field(default_factory=dict, repr=False)
+
+    def __getitem__(self, name: str) -> Node:
+        return next(node for node in self.nodes if node.name == name)
+
+    def find(self, host: str, port: int) -> Node | None:
+        """Return the node that has this address. The host alone does not tell: nodes may share one.
+
+        A client that a server sends elsewhere connects to the node that this returns, so that it passes any proxy.
+        """
+        for node in self.nodes:
+            if node.host == host and port in node.ports.values():
+                return node
+        real_node = self.behind.find(host, port) if self.behind else None
+        return self[real_node.name] if real_node else None
+
+
+@dataclass
+class Address:
+    """A `Node` of which only the address is known. Running a command on it, or starting or killing it, raises."""
+
+    name: str
+    host: str
+    ports: Mapping[str, int]
+    data: str = ""
+    files: str = ""
+    has_data: bool = True
+    members: Members = field(default_factory=lambda: Members(()), repr=False)
+
+    async def run(self, *command: str, timeout_s: float = 10.0) -> str:
+        raise self._refusal(f"run {command[0]} on a node")
+
+    async def restart(self, *, wipe: bool = False) -> None:
+        raise self._refusal("restart a node for a product")
+
+    async def kill(self) -> None:
+        raise self._refusal("kill a node for a product")
+
+    async def start(self) -> None:
+        raise self._refusal("start a node for a product")
+
+    def _refusal(self, action: str) -> InfrastructureError:
+        return InfrastructureError(f"{self.name}: this environment cannot {action}; use --on docker.")
+
+
+async def is_listening(host: str, port: int) -> bool:
+    """Whether a TCP connection from this machine is accepted."""
+    import asyncio  # here, since it would slow the start of `splitbrain check`
+
+    try:
+        async with asyncio.timeout(CONNECT_S):
+            _, writer = await asyncio.open_connection(host, port)
+    except OSError:
+        return False
+    writer.close()
+    return True
+
+
+def members_at(addresses: Mapping[str, tuple[str, int]], ports: Mapping[str, int]) -> Members:
+    """Build the members of a cluster from each node's host and client port, and the product's other ports."""
+    members = Members(())
+    nodes = []
+    for name, (host, port) in addresses.items():
+        nodes.append(Address(name=name, host=host, ports={**ports, "client": port}, members=members))
+    members.nodes = tuple(nodes)
+    return members

@@ -1,0 +1,695 @@
+"""The protocols through which environments, systems, clients and faults work together.
+
+The base classes `Cluster`, `Environment` and `System` state facts as attributes with defaults. Optional behaviour is a
+protocol: code asks whether an object has a capability (`Simulated`, `Net`, ...), never which class it has.
+
+    Environment ──starts──▶ Cluster ──offers───▶ Net, Processes, Clocks, Disks    (fault interfaces; None where absent)
+    System ───────opens───▶ Client ───returns──▶ Op                               (one client per process)
+    Workload ─────makes───▶ generator + checkers                                  (pure)
+    Nemesis ──────acts on fault interfaces, never on an environment
+
+Each interface has a real and a simulated implementation; the same tests run on both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Set
+from pathlib import Path
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, Protocol, runtime_checkable
+
+import msgspec
+
+from splitbrain.base.errors import InfrastructureError
+from splitbrain.history.op import Op
+from splitbrain.history.servers import Overrun, ServerExit
+from splitbrain.interfaces.conditions import Condition
+from splitbrain.interfaces.product_protocol import Image, Members
+from splitbrain.plan.plan import Service
+from splitbrain.plan.script import FileOperation, Trigger
+from splitbrain.randomness.streams import Random, Streams
+
+if TYPE_CHECKING:
+    from splitbrain.base.ledger import Ledger
+
+# ── clients ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+class Client(Protocol):
+    """Sends the operations of one process to the system. Every new process gets a new client.
+
+    It connects on first use. It must not retry: that turns "at most once" into "maybe twice" and invents violations.
+    """
+
+    async def invoke(self, op: Op) -> Op:
+        """Perform the operation and return its completion: `op.ok`, `op.fail` or `op.info`.
+
+        Return errors as outcomes: `fail` if the connection was refused before anything was sent, `info` for anything
+        uncertain. An exception is recorded as `info`. At its deadline, the call is cancelled at any await.
+        """
+
+    async def close(self) -> None:
+        """Release all resources. Must not raise or wait for the network."""
+
+
+# ── environments ────────────────────────────────────────────────────────────────────────────────────────────────────
+
+Cut = tuple[str, str]
+"""One direction of a link, as (source, destination). If it is cut, the destination drops whatever the source sends."""
+ProcessState = Literal["running", "paused", "stopped", "partly running"]
+"""A node is partly running if some of its programs run and others do not."""
+
+
+@runtime_checkable
+class Net(Protocol):
+    """Fault interface: the network between nodes. It does not affect clients."""
+
+    async def cut(self, cuts: Iterable[Cut]) -> None:
+        """Replace all active one-way cuts with these."""
+
+    async def heal(self) -> None:
+        """Remove every cut; idempotent."""
+
+    async def reaches(self, source: str, destination: str) -> bool:
+        """Probe by real traffic whether destination receives what source sends (evidence for a fault)."""
+
+
+@runtime_checkable
+class Processes(Protocol):
+    """Fault interface: the programs of each node, with all their processes. Every method is idempotent."""
+
+    async def kill(self, node: str) -> None:
+        """End the node's programs at once (SIGKILL). What they wrote is kept, even if it was not synced."""
+
+    async def start(self, node: str) -> None:
+        """Start the node's programs again, on the data that they left."""
+
+    async def pause(self, node: str) -> None:
+        """Suspend the node's programs (SIGSTOP). Their connections stay open."""
+
+    async def resume(self, node: str) -> None:
+        """Let paused programs continue (SIGCONT)."""
+
+    async def state(self, node: str) -> ProcessState:
+        """Ask the operating system whether the node's programs run (evidence for a fault)."""
+
+
+@runtime_checkable
+class Disks(Protocol):
+    """Fault interface: the disk of each node."""
+
+    async def power_off(self, node: str) -> int:
+        """Cut the power: the process dies and what was not fsynced is gone. Returns the bytes lost (evidence)."""
+
+
+@runtime_checkable
+class Clocks(Protocol):
+    """Fault interface: the wall clock of each node."""
+
+    async def offset_ns(self, node: str) -> int:
+        """Return the node's wall clock minus the harness's clock."""
+
+    async def set_offset_ns(self, node: str, offset_ns: int) -> None:
+        """Set the node's wall clock to the harness's clock plus `offset_ns`."""
+
+
+@runtime_checkable
+class MayMissPrograms(Protocol):
+    """Clocks that not every program follows."""
+
+    async def why_missed(self, only: str = "") -> str:
+        """Explain why a running server ignores clock faults, as "problem; remedy". Returns "" if none does.
+
+        Args:
+            only: The node to look at; "" for all.
+        """
+
+
+class Files(Protocol):
+    """Fault interface: the calls that real servers make on their data folders (`FILE_CALLS` of `plan.script`)."""
+
+    async def watch(self, node: str, points: Mapping[int, Trigger]) -> Sequence[int]:
+        """Arm exactly these crash points, by their numbers, and wait up to a second for a thread to reach one.
+
+        Returns the numbers of the crash points at which a thread is held.
+        The thread stays held until it is killed, or until a later call leaves its crash point out.
+        """
+
+    async def count(self, node: str) -> Sequence[FileOperation]:
+        """Return the file calls that have succeeded since the last count."""
+
+
+CRASH_POINTS: Final = "crash-points"
+"""In `Environment.faults`: a fault can wait for a file call, through `Files` or `ObservesNodes`."""
+
+
+# ── capabilities: an object may have them or not; code asks with isinstance ──────────────────────────────────────
+
+
+class LinkShape(msgspec.Struct, frozen=True):
+    """How one direction of a link is degraded. Zero turns a field off.
+
+    Attributes:
+        delay_ms: The added one-way delay.
+        jitter_ms: The delay varies uniformly by up to this much, up or down.
+        loss: The share of lost packets, from 0 to 1. On `sim`, the share of messages that a retransmission delays.
+        duplicate, reorder: The share of datagrams that are duplicated or reordered.
+        corrupt: The share of damaged packets. TCP drops them, so this looks like loss.
+        rate_kbit: The bandwidth, in kilobits per second.
+    """
+
+    delay_ms: float = 0.0
+    jitter_ms: float = 0.0
+    loss: float = 0.0
+    duplicate: float = 0.0
+    reorder: float = 0.0
+    corrupt: float = 0.0
+    rate_kbit: float = 0.0
+
+
+@runtime_checkable
+class ShapesLinks(Net, Protocol):
+    """On `net`: links with delay, loss or limited bandwidth."""
+
+    def shapes(self) -> frozenset[str]:
+        """Return the fields of `LinkShape` that this environment supports."""
+
+    async def shape(self, links: Mapping[Cut, LinkShape]) -> None:
+        """Replace all active shapes with these; {} removes all."""
+
+    async def round_trip_ms(self, source: str, destination: str, count: int) -> list[float | None]:
+        """Return the round-trip times of `count` probes from `source` to `destination`; None for each lost one."""
+
+
+@runtime_checkable
+class ClogsLinks(Net, Protocol):
+    """On `net`: links that hold back all messages, then deliver them at once."""
+
+    async def clog(self, links: Iterable[Cut]) -> None:
+        """Clog exactly these links. All other links deliver what they held back."""
+
+
+@runtime_checkable
+class CutsPorts(Net, Protocol):
+    """On `net`: cuts of one port only, and cuts that are answered with a reset instead of silence."""
+
+    async def cut_port(self, cuts: Iterable[Cut], port: int, *, reset: bool = False) -> None:
+        """Replace all active port cuts with `cuts` of a TCP `port`. They are silent unless `reset` is set."""
+
+    async def resets(self, cuts: Iterable[Cut]) -> None:
+        """As `Net.cut`, but each connection is answered with a reset; () lifts all."""
+
+    async def connects(self, source: str, destination: str, port: int) -> Literal["open", "refused", "silent"]:
+        """Try a TCP connection from the node `source` to a `port` of `destination` (evidence for a fault)."""
+
+
+class Traffic(msgspec.Struct, frozen=True):
+    """What has arrived over one direction of a link, headers included."""
+
+    packets: int
+    bytes: int
+
+
+@runtime_checkable
+class ReadsFilters(Protocol):
+    """On `net`: packet filters that can be read. That is much faster than a probe, which has to wait for silence."""
+
+    async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Cut]:
+        """Return the links to these nodes on which the kernel now blocks packets, of all ports or of some."""
+
+    async def count_traffic(self) -> Mapping[Cut, Traffic]:
+        """Count what has arrived over each link since the first call, or since the last change of a link fault.
+
+        Links to a node that cannot be asked are left out.
+        """
+
+
+@runtime_checkable
+class StopsProcesses(Processes, Protocol):
+    """On `processes`: graceful shutdown."""
+
+    async def stop(self, node: str) -> bool:
+        """Send SIGTERM, and SIGKILL at `Lifecycle.stop`. Waits for the exit, and returns whether it took SIGKILL."""
+
+
+@runtime_checkable
+class RunsPrograms(Processes, Protocol):
+    """On `processes`: nodes that run several named programs."""
+
+    def only(self, program: str) -> Processes:
+        """Return the same interface, with the same capabilities, for one program of each node."""
+
+
+@runtime_checkable
+class LimitsProcesses(Processes, Protocol):
+    """On `processes`: processor and memory limits."""
+
+    async def limit_cpu(self, node: str, share: float) -> None:
+        """Limit the node to a share of one core; 0 removes the limit."""
+
+    async def limit_memory(self, node: str, mebibytes: int) -> None:
+        """Limit the node's memory, killing a process that exceeds it; 0 removes the limit."""
+
+    async def limits(self, node: str) -> Mapping[str, float]:
+        """Ask the operating system for the limits in force (evidence for a fault).
+
+        Returns:
+            "cpu_share" and "memory_mib" (0 for no limit), "memory_used_mib" if it is known, "throttled_ms" so far, and
+            "frozen" (0 or 1).
+        """
+
+
+@runtime_checkable
+class FreezesMachines(LimitsProcesses, Protocol):
+    """On `processes`: freezing a whole machine."""
+
+    async def freeze(self, node: str) -> None:
+        """Suspend every process of the machine until `thaw`. It does not answer probes meanwhile."""
+
+    async def thaw(self, node: str) -> None:
+        """Resume the machine."""
+
+
+@runtime_checkable
+class BreaksDisks(Disks, Protocol):
+    """On `disks`: disks that fail in other ways than by loss of power."""
+
+    def breakages(self) -> frozenset[str]:
+        """Return the supported kinds.
+
+        They are "full", "read-only", "slow", "hung", "error" and "lying-fsync", and the failures of a single call:
+        "write-EIO", "write-ENOSPC", "sync-EIO" and "sync-ENOSPC".
+        """
+
+    async def break_disk(self, node: str, kind: str) -> str:
+        """Break the disk and return evidence as text, such as the error of a test write."""
+
+    async def mend_disk(self, node: str) -> str:
+        """Lift whatever `break_disk` did; returns evidence. Idempotent."""
+
+    async def corrupt(self, node: str, path: str, kind: str, amount: int, seed: int) -> str:
+        """Damage a file permanently, and return a description.
+
+        Args:
+            path: A glob pattern in the node's data folder.
+            kind: "truncate" or "bitflip".
+            amount: How many bytes to damage.
+            seed: Picks the file and the offset.
+        """
+
+
+class PowerLoss(NamedTuple):
+    """What a power failure did to a disk.
+
+    Attributes:
+        lost_bytes: In each file, the bytes from the first that was lost on.
+        damage: The files that were torn and the names that were undone, each as a phrase.
+        blind_spot: What could not be done, and why; "" if there is nothing.
+    """
+
+    lost_bytes: int
+    damage: Sequence[str] = ()
+    blind_spot: str = ""
+
+
+@runtime_checkable
+class TearsWrites(Protocol):
+    """On `disks`: a real file system, whose own power failure (`power_off`) is kinder than POSIX demands."""
+
+    def watch_names(self) -> None:
+        """From now on, a power failure may undo the changes of a folder that was not synced. Idempotent."""
+
+    async def hold_at_sync(self, node: str) -> None:
+        """Wait briefly until the server is about to sync, and keep it there. The power must fail next."""
+
+    async def power_off_tearing(self, node: str, seed: int) -> PowerLoss:
+        """Cut the power. The seed chooses what stays of the writes and names that were not synced."""
+
+
+@runtime_checkable
+class FindsUsedFiles(Protocol):
+    """On `disks`: evidence that a disk fault touches what the server uses."""
+
+    async def used_files(self, node: str) -> Sequence[str]:
+        """List the non-empty files that the server has open or has written, relative to its data folder."""
+
+
+@runtime_checkable
+class DriftsClocks(Clocks, Protocol):
+    """On `clocks`: wall clocks that run fast, slow, or not at all."""
+
+    async def set_rate_ppm(self, node: str, ppm: int) -> None:
+        """Speed up the wall clock by `ppm` parts per million: 1_000_000 is twice as fast, and 0 is normal."""
+
+    async def freeze_clock(self, node: str, on: bool) -> None:
+        """Stop or restart the wall clock."""
+
+
+def list_capabilities(*interfaces: type) -> frozenset[str]:
+    """Return the names in `CAPABILITIES` of the protocols that any of these classes implements."""
+    names = set()
+    for name, capability in CAPABILITIES.items():
+        if any(issubclass(interface, capability) for interface in interfaces):
+            names.add(name)
+    return frozenset(names)
+
+
+CAPABILITIES: Final[Mapping[str, type]] = {
+    "shapes": ShapesLinks,
+    "clogs": ClogsLinks,
+    "ports": CutsPorts,
+    "stops": StopsProcesses,
+    "limits": LimitsProcesses,
+    "freezes": FreezesMachines,
+    "breakages": BreaksDisks,
+    "rates": DriftsClocks,
+}
+"""Capabilities by the name that faults use to require them."""
+CLIENTS: Final = "clients"
+"""What an environment offers if its clients connect over real TCP, so that a proxy can stand in their way."""
+POWER_OFF: Final = "power off"
+"""What an environment lacks if its disks cannot lose unsynced data on this machine."""
+TRACER: Final = "tracer"
+"""In `FaultKind.uses`: on real nodes the fault traces the servers, so a plan that has it cannot trace their files."""
+
+
+class Proxy(Protocol):
+    """Stands between the clients and the nodes (`faults/client_proxy.py`).
+
+    Attributes:
+        cluster: The cluster with the proxy's addresses.
+    """
+
+    cluster: Cluster
+
+    def on_event(self, op: Op) -> None:
+        """Follow the history."""
+
+
+class Cluster:
+    """Nodes that are up, with the system started on them. Each environment has a subclass.
+
+    Attributes:
+        nodes: Names, in order.
+        net, processes, clocks, disks: The fault interfaces; None where the environment lacks one.
+        files: None unless real servers are traced.
+        proxy: None unless the plan has faults between clients and servers. The controller sets it.
+        ledger: The run's undo log; None outside a run. The controller sets it.
+        members: The nodes as the system sees them, for the whole run; None in the simulation.
+        image: What the servers run in; None if the harness did not choose an image.
+        upgrade_image: What a rolling upgrade installs; the same as `image` if it installs no other.
+        faulty_port: The port that the fault `port` cuts; 0 for the client port.
+        key_prefix: Keeps the keys of this run apart from earlier runs' keys; "" for a cluster that is new.
+        aliases: The names by which the servers know each node, if they are not "n1" and "n2".
+        offline: The nodes that have no network now, because their server is stopped.
+        unlinked: The nodes outside the network in which faults act. No probe can tell anything about their links.
+        uncalled: The nodes that no client calls, such as the database behind an application.
+    """
+
+    nodes: tuple[str, ...] = ()
+    net: Net | None = None
+    processes: Processes | None = None
+    clocks: Clocks | None = None
+    disks: Disks | None = None
+    files: Files | None = None
+    proxy: Proxy | None = None
+    ledger: Ledger | None = None
+    members: Members | None = None
+    image: Image | None = None
+    upgrade_image: Image | None = None
+    faulty_port: int = 0
+    key_prefix: str = ""
+    aliases: Mapping[str, Sequence[str]] = MappingProxyType({})
+    offline: Set[str] = frozenset()
+    unlinked: Set[str] = frozenset()
+    uncalled: Set[str] = frozenset()
+
+    @property
+    def called(self) -> tuple[str, ...]:
+        """The nodes that clients call, as in `Plan.called_nodes`."""
+        return tuple(node for node in self.nodes if node not in self.uncalled)
+
+    def address(self, node: str) -> tuple[str, int]:
+        """Return the host and port where a client reaches the node's server."""
+        raise NotImplementedError
+
+    def for_clients(self) -> Cluster:
+        """Return the cluster whose addresses clients get: this one, unless there is a proxy."""
+        return self if self.proxy is None else self.proxy.cluster
+
+    @property
+    def outlives_run(self) -> bool:
+        """Whether the servers are the user's, so that every change must be recorded in `ledger`."""
+        return self.ledger is not None and bool(self.ledger.targets)
+
+    def describe_location(self, node: str) -> Mapping[str, str]:
+        """Return what `cleanup` needs to find the node's current address; nothing if its address is permanent."""
+        return {}
+
+    async def undo_faults(self) -> None:
+        """If the cluster outlives the run, undo all that was done through its fault interfaces, without evidence."""
+
+    async def collect_logs(self, folder: Path) -> None:
+        """Write every node's logs to `folder/<node>/`. For an unreachable node, write a note instead of raising."""
+        raise NotImplementedError
+
+    async def exited(self, node: str) -> str | None:
+        """Describe a node's exited programs by exit code and last log lines; None if all run, or that is unknown."""
+        return None
+
+    def list_exits(self) -> list[ServerExit] | None:
+        """List the exits so far that the harness did not ask for; None if this environment cannot see exits."""
+        return None
+
+    def list_slow_stops(self) -> list[Overrun]:
+        """List the stops so far that took longer than their limit, and so ended with a kill."""
+        return []
+
+    async def notice_exits(self, node: str) -> None:
+        """Return once `list_exits` has all exits of this node that have happened."""
+
+    def install_upgrade(self, node: str) -> None:
+        """Make a stopped node run the version that the options `upgrade_…` name, from its next start on."""
+        raise InfrastructureError(f"{node}: this environment cannot replace a server by another version.")
+
+    async def run_in_upgrade_image(self, command: Sequence[str]) -> str:
+        """Run a command in `upgrade_image`, and return its output; "" if it fails, or there is no such image."""
+        return ""
+
+    def stop_preloading(self, node: str) -> bool:
+        """Start a node's programs without libfaketime from now on. Returns whether they had it."""
+        return False
+
+    def find_full_disk(self) -> str:
+        """Return a sentence if the machine that holds the nodes' data is out of space; "" if not, or unknown."""
+        return ""
+
+    def log_tail(self, node: str) -> str:
+        """Return the end of a server's log; "" if it cannot be read during the run. Called from another thread."""
+        return ""
+
+
+@runtime_checkable
+class ObservesNodes(Protocol):
+    """A cluster that reports its nodes' actions synchronously, so that a fault can hit at an exact moment."""
+
+    def listen(self, listener: Callable[[str, str, str], None]) -> None:
+        """Call `listener(node, event, text)` at every event.
+
+        The text is the line for "log", the path for disk events ("append", "sync", ...), and the destination for "send"
+        and "sent".
+        """
+
+    def strike(self, node: str, *, power: bool) -> None:
+        """Kill the node's process in the middle of its current step; with `power`, also lose unsynced data."""
+
+    def sever(self, cuts: Iterable[Cut]) -> None:
+        """Add these cuts immediately. They last until the next `Net.cut` replaces them."""
+
+
+@runtime_checkable
+class EntersNamespace(Protocol):
+    """An environment that needs more rights than the user has, and can get them in a namespace."""
+
+    def enter_namespace(self) -> None:
+        """Re-execute this program with those rights, unless it has them already or cannot get them."""
+
+
+@runtime_checkable
+class Tunable(Protocol):
+    """An environment with its own options, whose available faults depend on them and on the machine."""
+
+    @property
+    def options(self) -> tuple[Option, ...]:
+        """Its options. `cluster` receives their values together with the system's."""
+
+    def refused(self, options: Mapping[str, Any]) -> str | None:
+        """Return why it cannot start with these options and what to do about it; None if it can start."""
+
+    def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
+        """Return "problem; remedy" for each thing that faults cannot use here with these options.
+
+        A key is a fault interface, a capability, CRASH_POINTS, POWER_OFF, or an entry of `FaultKind.uses`.
+        """
+
+
+@runtime_checkable
+class Counted(Protocol):
+    """An environment of existing machines, which determine the number of nodes."""
+
+    def count(self, options: Mapping[str, Any]) -> int:
+        """Return the number of machines that these options name."""
+
+
+@runtime_checkable
+class HasServices(Protocol):
+    """An environment whose nodes may belong to services with different roles."""
+
+    def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
+        """Return the service of each node, those that clients call first; () if these options give no roles."""
+
+
+@runtime_checkable
+class Traced(Protocol):
+    """A simulation. Its runs have a digest: with equal seeds and worlds, the digests are equal."""
+
+    def digest(self) -> str:
+        """Return a hash of everything that has happened so far, in order."""
+
+    def streams(self) -> Streams:
+        """Return the random streams of the latest event loop. All code in the run must draw from them."""
+
+    def note(self, op: Op) -> None:
+        """Add this event of the history to the digest."""
+
+    def configure(self, fields: Mapping[str, Any]) -> None:
+        """Apply a plan's `world` to all later event loops. Raises PlanError for an unknown field."""
+
+
+# ── systems under test ───────────────────────────────────────────────────────────────────────────────────────────────
+
+
+class Option(msgspec.Struct, frozen=True):
+    """A command-line option of a system, a workload or an environment.
+
+    Attributes:
+        name: With underscores: "heartbeat_ms" is typed as `--heartbeat-ms`.
+        default: Its type is the option's type. An integer whose name ends in "_ms" also takes times such as "2s".
+        help: One line for `--help`, which adds the default.
+        choices: The allowed values of a text; empty allows any.
+        most, least: The bounds of a number, inclusive.
+        metavar: What `--help` calls the value; by default, the name of its type. A float that is called
+            TIME is in seconds, and also takes times such as "2m".
+        is_implicit: Whether a plan leaves it out while it has its default. So older plans keep their digests.
+        separator: Between the items of a list-valued string, usually ",". Repeating the flag then adds to the list.
+        applies: What a run must have for the option to matter. A user who sets it for another run gets a warning.
+    """
+
+    name: str
+    default: str | int | float | bool
+    help: str
+    choices: tuple[str, ...] = ()
+    most: int = 1_000_000_000
+    least: int = -1_000_000_000
+    metavar: str = ""
+    is_implicit: bool = False
+    separator: str = ""
+    applies: Condition | None = None
+
+
+class Disk(Protocol):
+    """A node's files. The simulated implementation can lose unsynced data. Paths are relative and '/'-separated."""
+
+    def read(self, path: str) -> bytes:
+        """Return the whole file. Raises `FileNotFoundError` if there is none."""
+
+    def append(self, path: str, data: bytes) -> None:
+        """Add to the end of a file, and create it if needed. Raises `OSError` with ENOSPC if the disk is full."""
+
+    def write(self, path: str, data: bytes) -> None:
+        """Replace the whole content (not atomic; write a temporary file, `sync`, then `rename`)."""
+
+    def truncate(self, path: str, size: int) -> None:
+        """Shorten the file to `size` bytes. Raises `ValueError` if it is shorter than that."""
+
+    def rename(self, old: str, new: str) -> None:
+        """Atomically replace `new` by `old`."""
+
+    def remove(self, path: str) -> None:
+        """Delete a file. Raises `FileNotFoundError` if there is none."""
+
+    def sync(self, path: str) -> None:
+        """Make the file and its directory entry durable (fsync)."""
+
+    def list(self) -> list[str]:
+        """List all file names, sorted."""
+
+
+class Machine(Protocol):
+    """A server's access to disk, clocks and randomness. It is injected, so the server also runs in the simulation."""
+
+    @property
+    def name(self) -> str:
+        """The name of the node, such as "n1"."""
+
+    @property
+    def disk(self) -> Disk:
+        """The node's files, which outlive its process."""
+
+    @property
+    def random(self) -> Random:
+        """The server's only source of randomness. In the simulation, it is derived from the run's seed."""
+
+    def monotonic_ns(self) -> int:
+        """Read a clock that never jumps."""
+
+    def wall_ns(self) -> int:
+        """Read the node's wall clock, which faults may set."""
+
+    def log(self, message: str) -> None:
+        """Write one line to the node's log."""
+
+
+@runtime_checkable
+class Simulated(Protocol):
+    """A system whose server can run inside the simulation."""
+
+    def program(
+        self, machine: Machine, addresses: Mapping[str, tuple[str, int]], options: Mapping[str, Any]
+    ) -> Awaitable[None]:
+        """Serve forever on `machine`, with the system's `options`. `addresses` has each node's (host, port).
+
+        When the node is killed, it is cancelled without cleanup: code after an await may never run.
+        """
+
+    @property
+    def port(self) -> int:
+        """Where each simulated node listens."""
+
+
+@runtime_checkable
+class ChangesMembers(Protocol):
+    """A system whose nodes can be taken out of the cluster, and added again, while it runs."""
+
+    async def members(self, cluster: Cluster) -> tuple[str, ...] | None:
+        """Return the members according to the leader; None while there is no leader."""
+
+    async def remove_node(self, cluster: Cluster, node: str) -> str | None:
+        """Remove a node from the cluster. Returns None on success, else the system's error message."""
+
+    async def add_node(self, cluster: Cluster, node: str) -> str | None:
+        """Add a node to the cluster. Returns None on success, else the system's error message."""
+
+
+# ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+class Nemesis(Protocol):
+    """Injects and lifts faults."""
+
+    async def invoke(self, op: Op) -> Op:
+        """Inject or lift a fault. The completion is an `ok` with evidence in its value, or else has an error."""
+
+
+Progress = Callable[[str], None]
+"""Called with a line about the current step."""

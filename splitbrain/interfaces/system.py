@@ -1,0 +1,705 @@
+"""A system under test: one short file that says how a node starts, what it reports, and how clients talk to it.
+
+    class Etcd(KeyValue):
+        name = "etcd"
+        ports = {"client": 2379, "peer": 2380}
+        ...
+
+Products, own servers, the practice store and simulated systems all inherit from `System`. A product inherits through a
+family (`KeyValue`, `Sql`), which provides its client. The base class waits until the cluster serves, finds the leader,
+and chooses a version.
+
+`start`, `status`, `form` and `prepare` may be coroutines or plain functions. Plain functions run on a thread and may
+block.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import logging
+import re
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any, Final, Self
+
+from splitbrain.base import system_files
+from splitbrain.base.blocking_calls import call
+from splitbrain.base.errors import PlanError, SetupError, suggest_name
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.history.servers import SERVER
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.interfaces.own_build import OwnBuild, names_folder
+from splitbrain.interfaces.product_protocol import (
+    Digest,
+    Members,
+    Node,
+    Start,
+    Status,
+    is_listening,
+    members_at,
+)
+from splitbrain.interfaces.protocols import Client, Cluster, Option
+from splitbrain.interfaces.upgrades import Upgrades, is_version, parse_version
+from splitbrain.plan import Plan, Setting
+
+if TYPE_CHECKING:
+    from splitbrain.promises.table import PromiseTable
+
+STATUS_S: Final = 1.0
+"""How long a node may take to report its status."""
+POLL_S: Final = 0.1
+SILENT_S: Final = 15.0
+"""How long to wait for a new cluster before saying what is missing."""
+LARGE_VALUE: Final = "large-value"
+"""Among a system's operations, this says that a value may be a long text."""
+SLOW_REQUEST: Final = "slow-request"
+"""Among a system's operations, this says that its clients obey the option `slow_request_ms`."""
+RANGE_READ: Final = "range-read"
+"""Among the operations of a client program, this lets hunts send it transactions that read ranges."""
+VALUE_BYTES_MAX: Final = 1_000_000
+EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
+
+Starts = Start | Mapping[str, Start]
+"""How a node starts: its only program, or each program by its name."""
+
+
+@dataclass(frozen=True)
+class Recipe:
+    """How to build a product's image without a container registry. `harness/products/recipes.py` makes these.
+
+    Attributes:
+        dockerfile: Text of the Dockerfile; `ARG BASE` is a Debian. A change rebuilds the image.
+        files: Further files of the build context, by name. A change rebuilds the image, too.
+        fetch: Downloads more files into the build context. It gets that folder, and the engine's processor by Docker's
+            name: "amd64" or "arm64". It is called only when the image is built.
+    """
+
+    dockerfile: str
+    files: Mapping[str, bytes | Path] = field(default_factory=dict)
+    fetch: Callable[[Path, str], None] | None = None
+
+
+class System:
+    """The base class of every system under test. Every attribute has a default.
+
+    A subclass implements `start`, `status` and `client`. A run calls its methods in this order: `check_plan`, `start`
+    for each node, `form`, `status` until the cluster serves, `prepare`, `client` for each process, `close_clients`.
+    After a fault has killed a node, it calls `start` again.
+
+    A system with `start` runs on docker, and on local and ssh where its executables are installed. A system with
+    `program` (`protocols.Simulated`) runs in the simulation.
+
+    Attributes:
+        name: The name of its entry point.
+        summary: One line for `splitbrain list systems`.
+        version: The default on docker; users write `etcd@3.4` for another.
+        versions: The versions that can be built without a container registry, and how.
+        oldest_version: The oldest one that this class can start; "" if none is known to be too old.
+        upgrades: The rolling upgrades that its makers support. By default, those to any newer version.
+        image: The official image; `{version}` is filled in. "" if there is none.
+        data: Where a container has the node's volume, unless its image has a volume in there. So use `Node.data`.
+        may_hold_old_data: Whether new servers may find the data of earlier runs. Each run then uses keys of its own.
+        keeps_runs_apart: Whether its clients work under a new name in each run, so that their keys need no prefix.
+        ports: Port numbers by name. "client" is required; "peer" is what the fault `port` cuts if there is one.
+        internal_ports: The names of the ports that only nodes connect to. No tunnel or proxy forwards them.
+        extra_ports: Ports without a name that this machine connects to. A tunnel forwards them under their own numbers.
+        programs: The names of the programs that each node runs, in the order in which they start.
+        executables: What must be installed for local and ssh: names on PATH, or absolute paths, which may be globs.
+        search_path: Folders that local and ssh search before PATH. They may be globs, and `{version}` is filled in.
+        lifecycle: How long it may take to start, recover and stop, which exits are normal, and what its logs mean.
+        uses_libc_clock: Whether all its programs ask the C library for the time, which those in Go do not. If not,
+            clock faults are impossible with libfaketime. Each run checks this as well, once the servers run.
+        only_leader_answers: Whether clients are served by the leader alone. If not, a run with faults in which only one
+            node ever answered is untested.
+        applies_in_order: Whether every replica applies all writes in one order. Then a replica that shows a later write
+            and lacks an earlier one is wrong at once. Otherwise an audit waits for a repair.
+        has_shards: Whether several nodes may lead side by side, each a part of the data. Faults then aim at each.
+        has_lease: Whether it has a second leader, which holds a lease and may be on another node. `cluster_status` then
+            names that node, for the target "lease-holder".
+        events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
+            Triggers wait for them, and reports show them (`reports/story/logs.py`).
+        kept_folders: Folders below `Node.data` that a run keeps beside the node's logs. Copying needs the programs
+            sh, test, find, wc, dd and base64 on the node. They are not searched for crashes.
+        options: The system's own options.
+        varies: The values that `splitbrain hunt` tries for some of these options, by name; the strongest promise first.
+        operations: The `f` values that its clients understand; a family sets this. It may also list `LARGE_VALUE`
+            and `SLOW_REQUEST`.
+        value_bytes_max: The longest text that it takes as a value, if it lists `LARGE_VALUE`.
+        follows_node: Whether its client sends an operation to the node that the operation names. If not, the final
+            reads open a client for each node.
+        why_no_proxy: A clause that says why its clients cannot pass a proxy; "" if they can. Hunts and default runs
+            then leave out the faults between clients and servers.
+        compares_by_reading: Whether its client learns from a read that a compare-and-set must fail. Where reads may be
+            stale, so may that answer.
+        reads_ranges: Whether its transactions can read ranges of keys.
+        promises: What it promises in which configuration; None if it does not say.
+        nodes: The default number of nodes. A hunt may try others, unless `defaults` names a number.
+        defaults: Fields of a plan for which the usual default does not suit this system, such as the workload.
+            The usual environment is the simulation if the system has `program`, and else docker.
+        requested_version: What the user wrote after "@"; "" if nothing, or a folder.
+        own_build: The folder that the user wrote after "@", if any. `search_path` and `executables` then lead there, so
+            only a product that starts from jars has to look at this.
+        given_clients: The clients that `--client` has put in the place of its own; None if there are none.
+    """
+
+    name: str = ""
+    summary: str = ""
+    version: str = ""
+    versions: Mapping[str, Recipe] = EMPTY
+    oldest_version: str = ""
+    upgrades: Upgrades = Upgrades()
+    image: str = ""
+    data: str = "/data"
+    may_hold_old_data: bool = False
+    keeps_runs_apart: bool = False
+    ports: Mapping[str, int] = MappingProxyType({"client": 7000})
+    internal_ports: Sequence[str] = ("peer",)
+    extra_ports: Sequence[int] = ()
+    programs: Sequence[str] = (SERVER,)
+    executables: Sequence[str] = ()
+    search_path: Sequence[str] = ()
+    lifecycle: Lifecycle = Lifecycle()
+    uses_libc_clock: bool = True
+    only_leader_answers: bool = False
+    applies_in_order: bool = False
+    has_shards: bool = False
+    has_lease: bool = False
+    events: Mapping[str, str] = EMPTY
+    kept_folders: Sequence[str] = ()
+    options: tuple[Option, ...] = ()
+    varies: Mapping[str, Sequence[Setting]] = EMPTY
+    operations: frozenset[str] = frozenset()
+    value_bytes_max: int = VALUE_BYTES_MAX
+    follows_node: bool = False
+    why_no_proxy: str = ""
+    compares_by_reading: bool = False
+    reads_ranges: bool = False
+    promises: PromiseTable | None = None
+    nodes: int = 3
+    defaults: Mapping[str, Any] = EMPTY
+    requested_version: str = ""
+    own_build: OwnBuild | None = None
+    given_clients: GivenClients | None = None
+
+    # ── what a system implements ─────────────────────────────────────────────────────────────────────────────────────
+
+    def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Starts | Awaitable[Starts]:
+        """Return how a node starts now: a `Start`, or one for each name in `programs`.
+
+        Called before every start of any program. It may ask the other nodes who leads.
+
+        Args:
+            node: Its `has_data` tells a restart from a first start.
+            cluster: All members, and whether they have served before.
+            options: The value of each of `System.options`, by name.
+        """
+        raise NotImplementedError
+
+    def status(self, node: Node) -> Status | Awaitable[Status]:
+        """Ask a node whether it leads, and what keeps it from serving.
+
+        An exception, or taking longer than `STATUS_S`, means that the node does not answer.
+        """
+        raise NotImplementedError(f"{type(self).__name__} has no method `status`")
+
+    def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
+        """Create the client of one process. It must not connect yet.
+
+        Args:
+            home: The name of the node to ask, unless an operation names another.
+            options: The value of each of `System.options`, by name, and "deadline_s": the seconds that one operation
+                may take.
+            seed: For any random choice of the client, so that a simulated run can be repeated.
+        """
+        raise NotImplementedError
+
+    def release_recipe(self, version: str) -> Recipe | None:
+        """Return how to build a release that `versions` does not list; None if no package registry has it."""
+        return None
+
+    def check_plan(self, plan: Plan) -> None:
+        """Raise `PlanError` if the system cannot run this plan. Called before anything starts."""
+
+    def find_snapshot_lag(self, options: Mapping[str, Any]) -> int | None:
+        """Return how many writes a follower must miss to be sent a snapshot, with these options; None if unknown."""
+        return None
+
+    def form(self, cluster: Members, options: Mapping[str, Any]) -> Any:
+        """Join the servers into a cluster, if they do not find each other by themselves.
+
+        Called once per run, when every node listens on its client port, and before any node has to lead.
+        """
+
+    def prepare(self, cluster: Members, options: Mapping[str, Any]) -> Any:
+        """Create what clients need: tables, buckets, topics. Called once per run, when the cluster first serves."""
+
+    def read_replica(
+        self, node: Node, keys: Sequence[str], options: Mapping[str, Any]
+    ) -> Mapping[str, Any] | Awaitable[Mapping[str, Any]]:
+        """Read up to 100 keys from a node's own copy, without asking other nodes. The audits compare these.
+
+        Without this method, they read through a client at each node, and see only what that shows.
+
+        Returns:
+            The value of each key that exists, in any form that is equal on equal replicas.
+        """
+        raise NotImplementedError
+
+    def digest_replica(self, node: Node) -> Digest | Awaitable[Digest]:
+        """Sum up a node's own copy, for a system that cannot read the keys of every node."""
+        raise NotImplementedError
+
+    def make_leader(self, node: Node) -> bool | Awaitable[bool]:
+        """Try to make a node the leader, and return whether it leads. It may be called again.
+
+        Write it beside `digest_replica` if `read_replica` works only on the leader. Where digests differ at the end of
+        a run, each node then leads in turn, so that the report can name the keys.
+        """
+        return False
+
+    async def close_clients(self) -> None:
+        """Stop whatever closed clients have left running. Called once, after the last operation."""
+
+    # ── what a system inherits ───────────────────────────────────────────────────────────────────────────────────────
+
+    @property
+    def port(self) -> int:
+        """Where clients connect, unless the environment chooses another port."""
+        return self.ports["client"]
+
+    @property
+    def has_start(self) -> bool:
+        """Whether it says how real servers start."""
+        return self._overrides("start")
+
+    def can_read_replicas(self) -> bool:
+        """Whether it has `read_replica`. That does not know where the clients of `--client` keep their keys."""
+        return self.given_clients is None and self._overrides("read_replica")
+
+    def can_digest_replicas(self) -> bool:
+        """Whether it has `digest_replica`, and its own clients."""
+        return self.given_clients is None and self._overrides("digest_replica")
+
+    def can_make_leaders(self) -> bool:
+        """Whether it has `make_leader`, and its own clients."""
+        return self.given_clients is None and self._overrides("make_leader")
+
+    def find_clients(self) -> Clients:
+        """Return the clients through which a run uses it: those of `--client`, or else its own."""
+        return self.given_clients or Clients(self)
+
+    def find_operations(self) -> frozenset[str] | None:
+        """Return the `f` values that its clients understand; None if they are programs that have not said so."""
+        return self.operations if self.given_clients is None else self.given_clients.find_operations()
+
+    def find_value_bytes_max(self) -> int:
+        """Return `value_bytes_max`, or the limit of the clients of `--client`."""
+        return self.value_bytes_max if self.given_clients is None else self.given_clients.find_value_bytes_max()
+
+    def are_nodes_assumed(self) -> bool:
+        """Whether the clients of `--client` cannot tell which node answered."""
+        return self.given_clients is not None and self.given_clients.are_nodes_assumed()
+
+    def find_faulty_port(self, name: str = "") -> int:
+        """Return the port that the fault `port` cuts: the one of this name, else "peer" if there is one, else "client".
+
+        Raises:
+            PlanError: The system has no port of that name.
+        """
+        if name and name not in self.ports:
+            raise PlanError(f"{self.name} has no port {name!r}.{suggest_name(name, self.ports)}")
+        if name:
+            return self.ports[name]
+        if "peer" in self.ports:
+            return self.ports["peer"]
+        return self.ports["client"]
+
+    def at(self, version: str) -> Self:
+        """Return a copy for another version: the newest known one with this prefix, or else exactly this one.
+
+        The path of a folder stands for the user's own build.
+
+        Raises:
+            PlanError: The version is unknown or too old, or its name does not say which one runs, as "latest" or "7".
+        """
+        if not self.versions and not self.image:
+            raise PlanError(f"The system {self.name!r} has no versions to choose from.")
+        if names_folder(version):
+            return self._at_own_build(OwnBuild(Path(version).absolute()))
+        if version not in self.versions:
+            version = re.sub(r"^v(?=\d)", "", version)
+        known = [name for name in self.versions if name == version or name.startswith(f"{version}.")]
+        newest = max(known, key=parse_version, default=version)
+        if version not in (*self.versions, self.version):
+            self._check_names_a_release(version, known)
+        # "3.4" stands for its newest patch release, so compare only the parts that are given.
+        numbers = parse_version(newest)
+        if numbers < parse_version(self.oldest_version)[: len(numbers)]:
+            raise PlanError(
+                f"{self.name} {version} is too old: splitbrain uses settings that came with {self.oldest_version}."
+            )
+        chosen = copy.copy(self)
+        chosen.version = newest
+        chosen.requested_version = version
+        return chosen
+
+    def with_lifecycle(self, options: Mapping[str, Any]) -> Self:
+        """Return the system with the lifecycle that a plan's options ask for: itself, or a copy.
+
+        Raises:
+            PlanError: One of these options is malformed.
+        """
+        lifecycle = self.lifecycle.with_options(options)
+        if lifecycle == self.lifecycle:
+            return self
+        changed = copy.copy(self)
+        changed.lifecycle = lifecycle
+        return changed
+
+    def with_clients(self, clients: GivenClients) -> Self:
+        """Return a copy that has these clients in the place of its own. It still starts the servers."""
+        changed = copy.copy(self)
+        changed.given_clients = clients
+        return changed
+
+    def recipe(self) -> Recipe | None:
+        """Return how to build this version if its official image cannot be pulled; None if that is unknown."""
+        if self.version in self.versions:
+            return self.versions[self.version]
+        # A registry of containers knows what "7.4" stands for, but one of packages needs "7.4.7".
+        is_exact = len(parse_version(self.version)) >= len(parse_version(type(self).version))
+        return self.release_recipe(self.version) if is_exact else None
+
+    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
+        """Return once the cluster serves with every node in it. The first time, form and prepare it.
+
+        Raises:
+            SetupError: A program exited, `form` or `prepare` failed, or something is still missing after `timeout_s`.
+        """
+        members = self.members_of(cluster)
+        loop = asyncio.get_running_loop()
+        began_s = loop.time()
+        has_warned = False
+
+        async def wait_for(find_missing: Callable[[], Awaitable[str]]) -> None:
+            nonlocal has_warned
+            while missing := await find_missing():
+                await self.check_servers(cluster)
+                waited_s = loop.time() - began_s
+                if waited_s >= timeout_s:
+                    raise SetupError(f"{self.describe_delay(timeout_s)}: {missing}.")
+                if waited_s >= SILENT_S and not has_warned and not members.formed:
+                    logging.getLogger("servers").warning("Not ready yet, waiting up to %g s: %s.", timeout_s, missing)
+                    has_warned = True
+                await asyncio.sleep(POLL_S)
+
+        if not members.formed and await self.needs_forming(cluster):
+            await wait_for(lambda: _find_silent_nodes([members[node] for node in cluster.called]))
+            left_s = timeout_s - (loop.time() - began_s)
+            await self._form(cluster, options, left_s)
+        await wait_for(lambda: self.find_missing(cluster))
+        if not members.formed:
+            try:
+                await call(self.prepare, members, options)
+            except Exception as error:  # a product's code may raise anything
+                system_files.report_mistake(error)
+                raise SetupError(f"{self.name} could not be prepared: {type(error).__name__}: {error}") from error
+            members.formed = True
+
+    def describe_delay(self, timeout_s: float) -> str:
+        """Begin the message for a cluster that was not ready in time. A subclass may name its own option here."""
+        return f"{self.name} was not ready after {timeout_s:g} s"
+
+    async def needs_forming(self, cluster: Cluster) -> bool:
+        """Whether `form` is to be called. Servers that somebody else has started may be a cluster already."""
+        if not self._overrides("form"):
+            return False
+        is_preexisting = bool(cluster.key_prefix)  # only such a cluster keeps the keys of its runs apart
+        if is_preexisting:
+            return bool(await self.find_missing(cluster))
+        return True
+
+    async def find_missing(self, cluster: Cluster) -> str:
+        """Ask the nodes, and say in a few words why the cluster is not ready; "" if it is."""
+        return self.missing(await self.statuses(self.members_of(cluster)))
+
+    async def is_node_ready(self, cluster: Cluster, node: str) -> bool:
+        """Whether one node has finished starting, whatever the others do. By default, its client port tells."""
+        return await is_listening(*cluster.address(node))
+
+    async def find_stalled(self, cluster: Cluster) -> str:
+        """After the final reads, say in a clause which part does no work although clients are served; "" if none.
+
+        It is asked until it says "" or `lifecycle.grace_s` is over. It may write, since the history has ended.
+        """
+        return ""
+
+    def missing(self, statuses: Mapping[str, Status]) -> str:
+        """Say in a few words why a cluster with these statuses is not healthy; "" if it is."""
+        missing = [f"{name}: {status.missing}" for name, status in statuses.items() if status.missing]
+        if missing:
+            return "; ".join(missing)
+        leaders = [name for name, status in statuses.items() if status.leads]
+        if not leaders:
+            return "no node leads"
+        if len(leaders) > 1 and not self.has_shards:
+            return f"{' and '.join(leaders)} lead"
+        return ""
+
+    async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
+        """Ask the nodes which one leads, and which others still claim to.
+
+        A system without `status` overrides this method, or only `leader`.
+        """
+        # A system that overrides both methods may call this one, which must not call it back.
+        if self._overrides("leader") and not self._overrides("cluster_status"):
+            return ClusterStatus(await self.leader(cluster))
+        return await self._combine_statuses(cluster)
+
+    def find_leaders(self, statuses: Mapping[str, Status]) -> ClusterStatus:
+        """Find the leader: of the nodes that claim to lead, the one with the highest term. `statuses` are by node."""
+        if self.has_shards:
+            answers = {}
+            for name, status in statuses.items():
+                if status.leads or status.follows or not status.missing:
+                    answers[name] = name if status.leads else status.follows
+            return ClusterStatus.from_answers(answers, len(statuses))
+        claims = sorted((status.term, name) for name, status in statuses.items() if status.leads)
+        if not claims:
+            return ClusterStatus(None)
+        *replaced, leader = [name for _, name in claims]
+        return ClusterStatus(leader=leader, claimants=frozenset(replaced))
+
+    async def leader(self, cluster: Cluster) -> str | None:
+        """Return the node that leads in the newest generation; None if there is none."""
+        if self._overrides("cluster_status"):
+            cluster_status = await self.cluster_status(cluster)
+        else:
+            cluster_status = await self._combine_statuses(cluster)
+        return cluster_status.leader
+
+    async def identity(self, cluster: Cluster) -> dict[str, str]:
+        """Find out what exactly is tested, for `product.json`.
+
+        Returns:
+            "product", the "version" that the servers report, and the "image", its "digest" and "fall_back" (see
+            `Image`). The last three appear again, with the prefix "upgrade_", if an upgrade installs another image.
+            What is unknown is left out.
+
+        Raises:
+            SetupError: The user asked for one version, and another runs.
+        """
+        if cluster.members is None:
+            return {}  # the simulation runs our own code
+        statuses = await self.statuses(cluster.members)
+        versions = sorted({status.version for status in statuses.values() if status.version})
+        known = {"product": self.name, "version": ", ".join(versions)}
+        if cluster.image is not None:
+            known["image"] = cluster.image.name
+            known["digest"] = cluster.image.digest
+            known["fall_back"] = cluster.image.fall_back
+        elif not versions:
+            return {}
+        if cluster.upgrade_image is not None and cluster.upgrade_image != cluster.image:
+            known["upgrade_image"] = cluster.upgrade_image.name
+            known["upgrade_digest"] = cluster.upgrade_image.digest
+            known["upgrade_fall_back"] = cluster.upgrade_image.fall_back
+        if self.requested_version:
+            self._check_versions(versions)
+        return {name: value for name, value in known.items() if value}
+
+    async def find_version(self, cluster: Cluster, node: str) -> str | None:
+        """Ask one node for its version. Returns "" if it answers without one, and None if it does not answer."""
+        if not self._overrides("status"):
+            is_up = await is_listening(*cluster.address(node))
+            return "" if is_up else None
+        try:
+            async with asyncio.timeout(STATUS_S):
+                status: Status = await call(self.status, self.members_of(cluster)[node])
+        except Exception as error:  # a client library may raise anything when a node is down
+            system_files.report_mistake(error)
+            return None
+        if status.missing and not status.version:
+            return None  # it may still be starting
+        return status.version
+
+    def list_needed_ports(self, *, is_called: bool) -> set[str]:
+        """Return the names of a node's ports that this machine connects to. Tunnels and proxies forward only these.
+
+        Args:
+            is_called: Whether clients call the node. By default it makes no difference: `status` asks every node.
+        """
+        return set(self.ports).difference(self.internal_ports)
+
+    def members_of(self, cluster: Cluster) -> Members:
+        """Return the nodes of a cluster, as this system sees them."""
+        if cluster.members is not None:
+            return cluster.members
+        members = members_at({node: cluster.address(node) for node in cluster.nodes}, self.ports)
+        members.formed = True
+        return members
+
+    async def statuses(self, members: Members) -> dict[str, Status]:
+        """Ask all nodes for their status, concurrently."""
+
+        async def ask(node: Node) -> Status:
+            try:
+                async with asyncio.timeout(STATUS_S):
+                    status: Status = await call(self.status, node)
+                    return status
+            except TimeoutError:
+                return Status(leads=False, missing="no answer")
+            except Exception as error:  # a client library may raise anything when a node is down
+                system_files.report_mistake(error)
+                return Status(leads=False, missing=str(error) or type(error).__name__)
+
+        statuses = await asyncio.gather(*map(ask, members.nodes))
+        return {node.name: status for node, status in zip(members.nodes, statuses, strict=True)}
+
+    async def check_servers(self, cluster: Cluster) -> None:
+        """Raise SetupError, with the exit status and the last log lines, if a program has ended by itself."""
+        if cluster.members is None:
+            return  # the simulation reports crashes itself, and a task here would change its order of events
+        exits = await asyncio.gather(*(cluster.exited(node) for node in cluster.nodes))
+        reasons = [reason for reason in exits if reason is not None]
+        if reasons:
+            raise SetupError(_join_exits(reasons))
+
+    # ── helpers ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _at_own_build(self, build: OwnBuild) -> Self:
+        """Return a copy that runs a build. Its `version` only chooses the image that the build is copied into."""
+        chosen = copy.copy(self)
+        chosen.own_build = build
+        chosen.requested_version = ""
+        chosen.search_path = (*build.search_path, *self.search_path)
+        chosen.executables = build.locate(self.name, self.executables)
+        return chosen
+
+    def _check_names_a_release(self, version: str, known: Sequence[str]) -> None:
+        """Raise `PlanError` unless a version says which release runs. `known` are the versions that begin with it."""
+        is_number = version[:1].isdecimal()
+        is_tag = not is_number and not known  # such as "latest"
+        # A registry's tag "7" is 7.0 one year and 7.4 the next. But PostgreSQL's "17" is one series of releases.
+        has_minor_series = bool(known) or "." in self.version
+        spans_series = len(parse_version(version)) == 1 and has_minor_series and bool(self.image)
+        if version and (is_tag or spans_series):
+            example = max(known or self.versions or [self.version], key=parse_version)
+            raise PlanError(
+                f"{self.name}@{version} does not say which release to test: name one, such as {self.name}@{example}."
+            )
+        is_available = bool(known or self.image)
+        if not version or not is_available:
+            raise PlanError(f"There is no {self.name} {version!r}. Known: {', '.join(self.versions)}.")
+
+    def _overrides(self, method: str) -> bool:
+        return getattr(type(self), method) is not getattr(System, method)
+
+    async def _form(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
+        time_limit = asyncio.timeout(timeout_s)
+        try:
+            async with time_limit:
+                await call(self.form, self.members_of(cluster), options)
+        except SetupError:
+            raise
+        except Exception as error:  # a product's code may raise anything
+            await self.check_servers(cluster)
+            if time_limit.expired():
+                raise SetupError(f"{self.name} did not form a cluster within {timeout_s:.0f} s.") from error
+            system_files.report_mistake(error)
+            raise SetupError(f"{self.name} could not form a cluster: {type(error).__name__}: {error}") from error
+
+    async def _combine_statuses(self, cluster: Cluster) -> ClusterStatus:
+        return self.find_leaders(await self.statuses(self.members_of(cluster)))
+
+    def _check_versions(self, reported: Sequence[str]) -> None:
+        """Raise `SetupError` if the servers are not the requested version, as can happen with the user's own image."""
+        if not self.requested_version[:1].isdecimal():
+            return
+        for text in reported:
+            if not any(is_version(word, self.requested_version) for word in text.split()):
+                raise SetupError(
+                    f"The servers are {self.name} {text}, not {self.requested_version}: leave out"
+                    f" @{self.requested_version}, or provide that version."
+                )
+
+
+class Clients:
+    """The steps of a run that depend on whose clients it has. This class leaves them all to the system."""
+
+    def __init__(self, system: System) -> None:
+        self.system = system
+
+    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
+        """Return once the clients can be served. Raises `SetupError`, as `System.wait_ready` does."""
+        await self.system.wait_ready(cluster, options, timeout_s)
+
+    async def check(self, cluster: Cluster, options: Mapping[str, Any]) -> None:
+        """Raise `PlanError` if the clients break the rules. Called once, just before the history begins."""
+
+    def open(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
+        """Create the client of one process, as `System.client` does."""
+        return self.system.client(cluster, home, options, seed)
+
+    async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
+        """Ask the nodes which of them lead."""
+        return await self.system.cluster_status(cluster)
+
+    async def leader(self, cluster: Cluster) -> str | None:
+        """Return the node that leads; None if there is none."""
+        return await self.system.leader(cluster)
+
+    async def close(self) -> None:
+        """Stop whatever closed clients have left running. Called once, after the last operation."""
+        await self.system.close_clients()
+
+
+class GivenClients(Clients):
+    """The clients that a user names with `--client`. `System` asks them what it would know of its own."""
+
+    def find_operations(self) -> frozenset[str] | None:
+        """Return the `f` values that they understand; None if that is not known yet."""
+        raise NotImplementedError
+
+    def find_value_bytes_max(self) -> int:
+        """Return the longest text that they take as a value."""
+        raise NotImplementedError
+
+    def are_nodes_assumed(self) -> bool:
+        """Whether they cannot tell which node answered."""
+        raise NotImplementedError
+
+    def find_level(self, options: Mapping[str, Any]) -> str:
+        """Return the isolation level that their transactions ask for; "" for the strongest, or if that is unknown."""
+        return ""
+
+
+async def _find_silent_nodes(nodes: Sequence[Node]) -> str:
+    """Say which nodes do not listen on their client port; "" if all do."""
+    answers = await asyncio.gather(*(is_listening(node.host, node.ports["client"]) for node in nodes))
+    reasons = []
+    for node, listens in zip(nodes, answers, strict=True):
+        if not listens:
+            reasons.append(f"{node.name}: nothing listens at {node.host}:{node.ports['client']}")
+    return "; ".join(reasons)
+
+
+def _join_exits(reasons: Sequence[str]) -> str:
+    """Join the reasons why nodes exited, and say each only once.
+
+    >>> _join_exits(["n1: not found", "n2: not found", "n3: killed"])
+    'n1: not found; n2: the same as n1; n3: killed'
+    """
+    first_nodes: dict[str, str] = {}
+    parts = []
+    for reason in reasons:
+        node, _, text = reason.partition(": ")
+        if text and text in first_nodes:
+            parts.append(f"{node}: the same as {first_nodes[text]}")
+        else:
+            first_nodes[text] = node
+            parts.append(reason)
+    return "; ".join(parts)

@@ -1,0 +1,52 @@
+"""The command-line flag of each field of a plan, and how options are typed."""
+
+from typing import Final
+
+from splitbrain.plan.plan import Setting
+
+FLAGS: Final = {
+    "on": "--on",
+    "system": "--system",
+    "workload": "--workload",
+    "nodes": "--nodes",
+    "concurrency": "--concurrency",
+    "rate": "--rate",
+    "time_limit_s": "--time-limit",
+    "op_timeout_s": "--op-timeout",
+    "seed": "--seed",
+    "nemesis": "--nemesis",
+    "target": "--target",
+    "partition": "--partition",
+    "interval_s": "--interval",
+    "duration_s": "--duration",
+    "combine": "--combine",
+    "quiet_s": "--quiet-period",
+    "check_budget_s": "--check-budget",
+    "check": "--check",
+    "checkers": "--checkers",
+    "level": "--level",
+    "promises": "--promises",
+    "stop_on_violation": "--stop-on-violation",
+    "world": "--world",
+}
+"""For each field of a plan that can be set on the command line: its flag."""
+
+
+THRESHOLDS: Final = {
+    "recovery_s_max": ("--recovery-max", "longest time between the end of a fault and the next success"),
+    "unavailable_s_max": ("--unavailable-max", "longest time without a success while clients send operations"),
+    "success_share_min": ("--success-min", "smallest share of operations that must succeed, such as 0.5"),
+}
+"""For each field of `Thresholds`: its flag and its help text."""
+
+
+def format_flag(name: str) -> str:
+    """Return an option as it is typed: `--heartbeat-ms` for `heartbeat_ms`."""
+    return f"--{name.replace('_', '-')}"
+
+
+def format_setting(value: Setting) -> str:
+    """Format the value of an option as it is typed: "true" for True."""
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    return str(value)

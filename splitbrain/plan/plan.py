@@ -1,0 +1,378 @@
+"""The plan describes a whole test as plain data, so that it can be stored, hashed and run again.
+
+>>> Plan(nodes=3).nodes
+3
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from splitbrain.base import passwords
+from splitbrain.base.errors import PlanError, suggest_name
+from splitbrain.base.memory import read_bounded
+from splitbrain.plan.script import PlannedFault, PlannedOp
+
+Setting = str | int | float | bool
+Fields = Mapping[str, Any]
+"""The fields of a plan that a user has set, by name."""
+FAULT_FIELDS: Final = ("nemesis", "target", "partition", "interval_s", "duration_s", "combine", "faults")
+"""The fields with which a user chooses faults, instead of the default episodes."""
+TABLES: Final = ("options", "thresholds", "world")
+"""The fields that hold several settings."""
+MOVE_FIELD: Final = "It is a field of the plan: move its line above [options]."
+COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+"""The names that Compose looks for, in its order. The first is our default."""
+FAULT_ALIASES: Final = {"clock": "clock-skew"}
+"""Earlier names of fault types that plans and the command line still accept."""
+UPGRADE_OPTIONS: Final = ("upgrade_to", "upgrade_server", "upgrade_image")
+"""The options that ask for a rolling upgrade."""
+
+
+class Thresholds(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """The availability that a run must reach from the main phase on. None means no requirement.
+
+    Attributes:
+        recovery_s_max: The longest time from lifting a fault to the first success of an operation begun after that.
+        unavailable_s_max: The longest time without a success while clients were sending operations.
+        success_share_min: The smallest share of operations that must succeed.
+    """
+
+    recovery_s_max: float | None = None
+    unavailable_s_max: float | None = None
+    success_share_min: float | None = None
+
+
+class Service(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """The service that a node belongs to, and its role.
+
+    Attributes:
+        is_called: Whether clients send their operations to it.
+        is_hit: Whether faults aim at it. A cut has two ends, and the other one may be any node.
+    """
+
+    name: str
+    is_called: bool
+    is_hit: bool
+
+
+class OwnFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True, omit_defaults=True):
+    """A kind of fault that shell commands inject and lift (`runs/own_faults.py`).
+
+    Attributes:
+        inject, lift: The commands. They run on this machine, and may have placeholders such as {node}.
+        prove: A command that succeeds while the fault is in force, and only then; "" if there is none.
+        target: The nodes that it always hits, whatever the plan's target is; "" for none.
+        effect, summary: As in `FaultFacts`.
+        timeout_s: How long `inject` or `lift` may take, together with the proof.
+    """
+
+    inject: str
+    lift: str
+    prove: str = ""
+    target: str = ""
+    effect: str = "other"
+    summary: str = ""
+    timeout_s: float = 30.0
+
+    def list_commands(self) -> dict[str, str]:
+        """Return its commands by the name of their field."""
+        return {"inject": self.inject, "lift": self.lift, "prove": self.prove}
+
+    def masked(self) -> OwnFault:
+        """Return it with the passwords in its commands masked."""
+        masked_commands = {field: passwords.mask(command) for field, command in self.list_commands().items()}
+        return msgspec.structs.replace(self, **masked_commands)
+
+
+class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """Everything that decides a run. Times are in seconds.
+
+    Attributes:
+        system, workload, on: Registered names; `on` is the environment.
+        nodes: The number of nodes. They are called n1, n2, ...
+        concurrency: The number of client workers.
+        rate: Operations per second, over all workers together.
+        time_limit_s: The length of the main phase.
+        op_timeout_s: A patient client's deadline for one operation.
+        seed: Decides every random choice. On `sim`, it decides the whole run.
+        nemesis: The kinds of faults to inject; each happens at least once. Empty for a run without faults.
+        target: The nodes that faults aim at: one, minority, majority, leader, followers, all, none, random, or n1,n2.
+            With a suffix, as in leader:sentinel, process faults hit only that program of these nodes.
+        partition: The shape of partitions: halves, random-halves, isolate, blocks, majorities-ring, bridge, one-way,
+            mute or deaf. auto isolates the target, or draws random halves if the target is random.
+        interval_s: The mean pause between faults.
+        duration_s: The mean length of one fault. A run that is too short for one fault of each kind shortens both.
+        combine: Whether faults of different kinds may overlap.
+        episodes: The episodes to draw faults from (`faults/schedule/episodes.py`), if `nemesis` has their kinds. They
+            replace the five fields above. A plan that says nothing about faults gets the default episodes.
+        quiet_s: The pause between the final heal and the final reads. `runs/quiet_period.py` adapts it to a real
+            cluster.
+        options: The options of the system, the workload and the environment, by name.
+        check_budget_s: The deadline for all checkers together.
+        check: The guarantees or the isolation level to check. Empty for those of the workload. A system guarantees
+            what is checked, unless it has a table of guarantees or the plan has `promises`.
+        checkers: The names of the checkers that judge the run. Empty for the workload's checkers.
+        level: The isolation level by which transactions are judged. Empty for the one that the system promises.
+        promises: The guarantees that the system promises; only these are judged. Empty for what the system declares.
+        faults: An explicit list of faults, instead of random ones. It overwrites `nemesis` with their kinds.
+        own_faults: Kinds of faults that the user's commands inject, by name. Unset, it is no part of the digest.
+        operations: An explicit list of client operations, including final reads, instead of the workload's.
+        stop_on_violation: Whether the main phase ends when a checker finds a violation in the history so far.
+        watch_files: Whether to count the servers' file calls by phase, even without crash points.
+        thresholds: The required availability.
+        world: On `sim`, the simulation settings that differ from the defaults (docs/reference/simulation-world.md).
+        services: The service of each node, if they have roles. `resolve` gets them from the environment.
+    """
+
+    system: str = "leader-follower"
+    workload: str = "register"
+    on: str = "sim"
+    nodes: int = 5
+    concurrency: int = 10
+    rate: float = 200.0
+    time_limit_s: float = 30.0
+    op_timeout_s: float = 2.0
+    seed: int = 0
+    nemesis: tuple[str, ...] = ("partition", "kill")
+    target: str = "random"
+    partition: str = "auto"
+    interval_s: float = 3.0
+    duration_s: float = 3.0
+    combine: bool = False
+    episodes: tuple[str, ...] = ()
+    quiet_s: float = 3.0
+    options: dict[str, Setting] = msgspec.field(default_factory=dict)
+    check_budget_s: float = 120.0
+    check: tuple[str, ...] = ()
+    checkers: tuple[str, ...] = ()
+    level: str = ""
+    promises: tuple[str, ...] = ()
+    faults: tuple[PlannedFault, ...] | None = None
+    own_faults: dict[str, OwnFault] | msgspec.UnsetType = msgspec.UNSET
+    operations: tuple[PlannedOp, ...] | None = None
+    stop_on_violation: bool = False
+    watch_files: bool = False
+    thresholds: Thresholds = msgspec.field(default_factory=Thresholds)
+    world: dict[str, Setting] = msgspec.field(default_factory=dict)
+    services: tuple[Service, ...] | msgspec.UnsetType = msgspec.UNSET
+
+    def __post_init__(self) -> None:
+        """Derive `nemesis` from an explicit list of faults."""
+        if self.faults is not None:
+            kinds = sorted({fault.kind for fault in self.faults})
+            msgspec.structs.force_setattr(self, "nemesis", tuple(kinds))
+            msgspec.structs.force_setattr(self, "episodes", ())
+
+    @property
+    def guarantees(self) -> tuple[str, ...]:
+        """The guarantees that the user asked to check; () if the workload decides."""
+        return self.check or self.promises
+
+    @property
+    def traces_files(self) -> bool:
+        """Whether the file calls of the servers are followed: to count them, or for a crash point."""
+        triggers = [fault.after for fault in self.faults or () if fault.after is not None]
+        return self.watch_files or any(trigger.is_file_call for trigger in triggers)
+
+    @property
+    def upgrade_options(self) -> tuple[str, ...]:
+        """The options with which it asks for a rolling upgrade; () if it asks for none."""
+        return tuple(name for name in UPGRADE_OPTIONS if self.options.get(name))
+
+    def list_own_faults(self) -> dict[str, OwnFault]:
+        """Return `own_faults`; {} if it is unset."""
+        return {} if self.own_faults is msgspec.UNSET else self.own_faults
+
+    def list_fault_commands(self) -> list[str]:
+        """Return the commands of all its own faults."""
+        return [command for own in self.list_own_faults().values() for command in own.list_commands().values()]
+
+    def find_fault_passwords(self) -> list[str]:
+        """Return the passwords in these commands."""
+        return [password for command in self.list_fault_commands() for password in passwords.find_passwords(command)]
+
+    def node_names(self) -> tuple[str, ...]:
+        """Return n1, n2, ..."""
+        return tuple(f"n{number}" for number in range(1, self.nodes + 1))
+
+    def find_services(self) -> dict[str, Service]:
+        """Return the service of each node, by the node's name; {} if the nodes have no roles."""
+        return dict(zip(self.node_names(), self.services or (), strict=False))
+
+    @property
+    def has_roles(self) -> bool:
+        """Whether clients call only some nodes. The nodes are then no replicas of one another, and have no majority."""
+        return len(self.called_nodes()) < self.nodes
+
+    def called_nodes(self) -> tuple[str, ...]:
+        """Return the nodes to which clients send operations. They come first among the nodes."""
+        return tuple(node for node, service in self.find_services().items() if service.is_called) or self.node_names()
+
+    def hit_nodes(self) -> tuple[str, ...]:
+        """Return the nodes that faults aim at, unless a target names others."""
+        return tuple(node for node, service in self.find_services().items() if service.is_hit) or self.node_names()
+
+    def find_passwords(self) -> dict[str, list[str]]:
+        """Return the passwords in the options, by the option's name. Options without any are left out."""
+        passwords_by_option = {}
+        for name, value in self.options.items():
+            if not isinstance(value, str) or not value:
+                continue
+            option_passwords = [value] if _is_password_option(name) else passwords.find_passwords(value)
+            if option_passwords:
+                passwords_by_option[name] = option_passwords
+        return passwords_by_option
+
+    def masked(self) -> Plan:
+        """Return the plan with its passwords masked. Only this form may be written or shown."""
+        masked_options: dict[str, Setting] = {}
+        for name in self.find_passwords():
+            if _is_password_option(name):
+                masked_options[name] = passwords.MASK
+            else:
+                masked_options[name] = passwords.mask(str(self.options[name]))
+        plan = self
+        if masked_options:
+            plan = msgspec.structs.replace(plan, options=self.options | masked_options)
+        if self.find_fault_passwords():
+            own_faults = {name: own.masked() for name, own in self.list_own_faults().items()}
+            plan = msgspec.structs.replace(plan, own_faults=own_faults)
+        return plan
+
+    def to_json(self) -> bytes:
+        """Encode the plan without its passwords. Equal plans give equal bytes."""
+        compact = msgspec.json.encode(self.masked(), order="deterministic")
+        return msgspec.json.format(compact, indent=2)
+
+    def digest(self) -> str:
+        """Return twelve hex digits that identify this plan."""
+        return hashlib.sha256(self.to_json()).hexdigest()[:12]
+
+
+def _is_password_option(option: str) -> bool:
+    return option.endswith(("password", "passphrase", "secret"))
+
+
+def build_plan(fields: Fields) -> Plan:
+    """Return the plan with these fields, and the usual defaults for the others.
+
+    Raises:
+        PlanError: A field is unknown or has the wrong type.
+    """
+    try:
+        return msgspec.convert(msgspec.to_builtins(dict(fields)), Plan)
+    except (msgspec.ValidationError, TypeError) as error:
+        sentence = _describe_error(str(error))
+        raise PlanError(sentence[0].upper() + sentence[1:]) from error
+
+
+def replace_fault_aliases(plan: Plan) -> Plan:
+    """Return the plan with the current name of each fault type."""
+    nemesis = tuple(FAULT_ALIASES.get(kind, kind) for kind in plan.nemesis)
+    faults = plan.faults
+    if faults:
+        faults = tuple(msgspec.structs.replace(each, kind=FAULT_ALIASES.get(each.kind, each.kind)) for each in faults)
+    return msgspec.structs.replace(plan, nemesis=nemesis, faults=faults)
+
+
+def merge_fields(base: Fields, changes: Fields) -> dict[str, Any]:
+    """Return the fields of `base` with `changes`. The settings in `TABLES` are changed one by one.
+
+    >>> merge_fields({"nodes": 3, "options": {"read": "leader"}}, {"options": {"fsync": "never"}})
+    {'nodes': 3, 'options': {'read': 'leader', 'fsync': 'never'}}
+    """
+    merged = {**base, **changes}
+    if "episodes" not in changes and any(name in changes for name in FAULT_FIELDS):
+        merged.pop("episodes", None)
+    # --check and its older spellings override each other, as any option overrides a plan file.
+    if changes.get("checkers") and "check" not in changes:
+        merged.pop("check", None)
+    if changes.get("check"):
+        for name in {"checkers", "level"}.difference(changes):
+            merged.pop(name, None)
+    for name in TABLES:
+        if isinstance(base.get(name), Mapping) and isinstance(changes.get(name), Mapping):
+            merged[name] = {**base[name], **changes[name]}
+    return merged
+
+
+def is_generated(fields: Fields) -> bool:
+    """Whether splitbrain wrote these fields, as in a run's plan.json: no user spells out all of them."""
+    return all(name in fields for name in (*FAULT_FIELDS, *TABLES, "operations"))
+
+
+def read_fields(path: Path) -> dict[str, Any]:
+    """Read the fields that a TOML or JSON file sets.
+
+    Raises:
+        PlanError: The file cannot be read, or a field is unknown or has the wrong type.
+    """
+    try:
+        raw = read_bounded(path)
+    except OSError as error:
+        raise PlanError(f"{path}: the plan cannot be read: {error.strerror}.") from error
+    try:
+        decode = msgspec.toml.decode if path.suffix == ".toml" else msgspec.json.decode
+        fields = decode(raw, type=dict[str, Any])
+        _refuse_lists_in_options(fields, path)
+        msgspec.convert(fields, Plan)
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+        raise PlanError(f"{path}: {_describe_error(str(error))}") from error
+    if path.suffix == ".toml" and fields.get("on") == "compose":
+        options = fields.setdefault("options", {})
+        name = str(options.get("compose_file", COMPOSE_FILES[0]))
+        # If there is no such file beside the plan, its name counts from the current folder.
+        options["compose_file"] = str(find_compose_file(path.parent / name) or name)
+    return fields
+
+
+def _refuse_lists_in_options(fields: Fields, path: Path) -> None:
+    """Name an option that is no single value. Usually it is a field that was added at the end of the file."""
+    options = fields.get("options")
+    if not isinstance(options, dict):
+        return
+    for name, value in options.items():
+        if isinstance(value, list) and name in Plan.__struct_fields__:
+            raise PlanError(f"{path}: {name!r} is no option. {MOVE_FIELD}")
+        if isinstance(value, list):
+            raise PlanError(f"{path}: the option {name!r} cannot be a list. Write one string, with commas.")
+
+
+def find_compose_file(named: Path = Path(COMPOSE_FILES[0])) -> Path | None:
+    """Return the file if it exists. Else, for a usual name, return the one that Compose would read in its folder."""
+    others = [named.with_name(name) for name in COMPOSE_FILES] if named.name in COMPOSE_FILES else []
+    return next((file for file in (named, *others) if file.is_file()), None)
+
+
+def read_plan(path: Path) -> Plan:
+    """Read a plan that splitbrain has written. A user's file leaves fields out, so it goes through `read_fields`."""
+    return build_plan(read_fields(path))
+
+
+def _describe_error(error: str) -> str:
+    """Turn an error of msgspec into a sentence about a field of the plan. The sentence begins in lower case."""
+    wrong_type = re.fullmatch(r"Expected `(.+)`, got `(.+)` - at `\$\.(.+)`", error)
+    if wrong_type is not None:
+        expected, actual, field = wrong_type.groups()
+        if actual == "str" and re.fullmatch(r"faults(\[\d+\])?", field):  # as in `--faults kill`
+            return "the field 'faults' lists single faults with their times. Name kinds of faults in 'nemesis'."
+        return f"the field {field!r} must be {expected}, not {actual}."
+    own_field = re.fullmatch(r"Object (contains unknown|missing required) field `(.+?)` - at `\$\.own_faults.*`", error)
+    if own_field is not None:
+        problem, field = own_field.groups()
+        if problem == "missing required":
+            return f"each fault in 'own_faults' needs the command {field!r}."
+        return f"a fault in 'own_faults' has no field {field!r}.{suggest_name(field, OwnFault.__struct_fields__)}"
+    unknown_field = re.fullmatch(r"Object contains unknown field `(.+?)`(?: - at `\$\.(thresholds)`)?", error)
+    if unknown_field is not None:
+        field, is_in_thresholds = unknown_field.groups()
+        struct = Thresholds if is_in_thresholds else Plan
+        return f"there is no field {field!r}.{suggest_name(field, struct.__struct_fields__)}"
+    return f"this is not a plan: {error}."

@@ -1,0 +1,204 @@
+"""Says whether an anomaly is a bug: either the settings of the run allow it, or the system promises otherwise.
+
+    promises = RunPromises("etcd", SYSTEM.promises, settings={"read": "serializable"})
+    promises.explain_guarantee({"partition"}, "linearizability").remedy     # "--read linearizable"
+
+There is no explanation if the system says nothing about the guarantee. There is none either if the run had a kind of
+fault that the table does not mention, and the promise depends on the faults.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from splitbrain.plan import Setting
+from splitbrain.plan.flags import format_flag, format_setting
+from splitbrain.promises.table import Configuration, Faults, Promise, PromiseTable
+from splitbrain.verdicts.fault_facts import FaultFacts, find_facts
+from splitbrain.verdicts.guarantees import (
+    TRANSACTIONS,
+    find_covering,
+    is_only_presumed,
+    level_of,
+    list_implied,
+    name_isolation_level,
+)
+from splitbrain.verdicts.verdict import AnomalyKind
+
+PLAIN_FAULTS: Final = frozenset({"partition", "kill", "pause", "power"})
+"""The kinds in whose terms tables state what any fault can do to a system."""
+
+
+class Explanation(NamedTuple):
+    """Whether something is promised in a run, and why. The attributes are those of a `Finding`."""
+
+    promised: bool
+    reason: str
+    option: str = ""
+    remedy: str = ""
+
+
+@dataclass(frozen=True)
+class RunPromises:
+    """What a system promises with the settings of one run.
+
+    A missed own write breaks read-your-writes, and with it sequential consistency. So where the table does not promise
+    the first, the second is not promised either.
+
+    Attributes:
+        system: The name of the system.
+        table: What it promises with which settings.
+        settings: The value of each of its options, by the system's own names.
+        judged: The guarantees by which the run's workload is judged. Others do not count against a stronger one: a
+            session that stays with the primary reads its own writes, whatever standbys answer.
+        covers_all_faults: Whether the table also speaks of the faults that it does not mention, as `--promises` does.
+    """
+
+    system: str
+    table: PromiseTable
+    settings: Mapping[str, Setting]
+    judged: Collection[str] = ()
+    covers_all_faults: bool = False
+
+    @property
+    def guarantees(self) -> set[str]:
+        """The guarantees of the table, with all that they imply."""
+        return {implied for name in self.table.guarantees for implied in list_implied(name)}
+
+    def match_faults(self, kinds: Mapping[str, FaultFacts]) -> Faults:
+        """Return the names by which the table knows these kinds of faults. The other methods take such names.
+
+        A kind that the table does not mention counts as those that do the same: `stop` as `kill`, and a plug-in's
+        fault that loses unsynced data as `power`. If there is none, it counts as all that it can amount to, such as
+        `loss` as `partition`. Otherwise it keeps its name.
+        """
+        mentioned = frozenset().union(*self.table.faults)
+        names = set(mentioned.intersection(kinds))
+        # Without durability, `--promises` gives up data to a power failure. A disk error gets no such excuse.
+        plain = PLAIN_FAULTS - {"power"} if self.covers_all_faults else PLAIN_FAULTS
+        for kind in kinds.keys() - mentioned:
+            alike = [name for name in mentioned if kinds[kind].acts_like(find_facts(name))]
+            plainer = [name for name in mentioned & plain if kinds[kind].can_amount_to(find_facts(name))]
+            names.update(alike or plainer or [kind])
+        return frozenset(names)
+
+    def explain_anomaly(self, faults: Collection[str], kind: AnomalyKind, broken: Sequence[str]) -> Explanation | None:
+        """Say whether the system promises that an anomaly of this kind does not happen; None if it does not say.
+
+        Args:
+            faults: The kinds of the run's faults.
+            broken: The guarantees that the anomaly breaks, the most exact first.
+        """
+        if kind.cause == "missing at the end" and "durability" in self.guarantees:
+            return self._explain_missing(faults, kind, broken)
+        guarantee = find_covering(broken, self.guarantees)
+        if guarantee is None:
+            return None
+        if guarantee == TRANSACTIONS:
+            guarantee = name_isolation_level(broken)
+        explanation = self.explain_guarantee(faults, guarantee, kind)
+        if explanation is not None and explanation.promised and is_only_presumed(guarantee, broken):
+            return None
+        return explanation
+
+    def explain_guarantee(
+        self, faults: Collection[str], guarantee: str, kind: AnomalyKind | None = None
+    ) -> Explanation | None:
+        """Say whether the system promises a guarantee, and why; None if it does not say.
+
+        Args:
+            faults: The kinds of the run's faults.
+            kind: Asks only whether anomalies of this kind are ruled out; None asks about all.
+        """
+        if any(name not in self.settings for name in self.table.dimensions):
+            return None
+        mentioned_faults = frozenset().union(*self.table.faults)
+        relevant_faults = mentioned_faults & frozenset(faults)
+        promise = self._look_up(self._configuration, relevant_faults, guarantee, kind)
+        if promise.holds and set(faults) - mentioned_faults and not self.covers_all_faults:
+            # The run had a fault that the table does not mention. Trust only a promise that holds under all faults.
+            promise = self._look_up(self._configuration, mentioned_faults, guarantee, kind)
+            if not promise.holds:
+                return None
+        if promise.holds:
+            return Explanation(promised=True, reason=promise.reason)
+        option, remedy = self._find_remedy(relevant_faults, guarantee, kind)
+        return Explanation(promised=False, reason=promise.reason, option=option, remedy=remedy)
+
+    def describe_unpromised(self, faults: Faults, guarantee: str) -> str:
+        """Say in a sentence that a guarantee is not promised, and which option would promise it.
+
+        For example: "postgres with --replication async does not promise read-your-writes; --replication remote-apply
+        does." Returns "" if the guarantee is promised, or if the system says nothing about it.
+        """
+        is_level = TRANSACTIONS in self.guarantees and level_of(guarantee) is not None
+        if guarantee not in self.guarantees and not is_level:
+            return ""
+        promise = self._look_up(self._configuration, faults, guarantee, None)
+        if promise.holds:
+            return ""
+        option, remedy = self._find_remedy(faults, guarantee, None)
+        if remedy:
+            return f"{self.system} with {option} does not promise {guarantee}; {remedy} does."
+        return f"{self.system} does not promise {guarantee} here: {promise.reason}."
+
+    @property
+    def _configuration(self) -> Configuration:
+        return {name: self.settings[name] for name in self.table.dimensions}
+
+    def _look_up(
+        self, configuration: Configuration, faults: Faults, guarantee: str, kind: AnomalyKind | None
+    ) -> Promise:
+        """Return what the table says of the guarantee, or of one that implies it. A weaker one that fails wins."""
+        declared = self.table.guarantees
+        source = guarantee
+        if guarantee not in declared:
+            source = next((name for name in declared if guarantee in list_implied(name)), guarantee)
+        promise = self.table.promise(configuration, faults, source, kind)
+        if not promise.holds:
+            return promise
+        for weaker in list_implied(guarantee):
+            if weaker != source and weaker in declared and weaker in self.judged:
+                weaker_promise = self.table.promise(configuration, faults, weaker, kind)
+                if not weaker_promise.holds:
+                    return weaker_promise
+        return promise
+
+    def _find_remedy(self, faults: Faults, guarantee: str, kind: AnomalyKind | None) -> tuple[str, str]:
+        """Find one option whose change would promise the guarantee, trying the safest values first.
+
+        Returns:
+            The option as it is and as it should be, such as "--replication async" and "--replication quorum". Both are
+            "" if changing a single option does not suffice.
+        """
+        for name, values in self.table.dimensions.items():
+            for value in values:
+                changed = {**self._configuration, name: value}
+                if self.table.possible(changed) and self._look_up(changed, faults, guarantee, kind).holds:
+                    return _format_option(name, self.settings[name]), _format_option(name, value)
+        return "", ""
+
+    def _explain_missing(self, faults: Collection[str], kind: AnomalyKind, broken: Sequence[str]) -> Explanation | None:
+        """Explain a last read that lacks something.
+
+        If durability is promised but stale reads are allowed, there is no explanation: the read may show a loss, which
+        is a bug, or may just be stale.
+        """
+        durability = self.explain_guarantee(faults, "durability")
+        if durability is None or not durability.promised:
+            return durability
+        guarantee = find_covering(broken, self.guarantees)
+        if guarantee is None:
+            return None
+        freshness = self.explain_guarantee(faults, guarantee, replace(kind, cause="stale read"))
+        if freshness is None or not freshness.promised:
+            return None
+        return durability
+
+
+def _format_option(name: str, value: Setting) -> str:
+    return f"{format_flag(name)} {format_setting(value)}"

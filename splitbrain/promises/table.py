@@ -1,0 +1,207 @@
+"""What a system promises, as a table: every guarantee holds, apart from the breaks that are listed.
+
+    PromiseTable(
+        {"read": ("linearizable", "serializable")},
+        stale_reads(read=["serializable"]),
+    )
+
+`splitbrain run etcd --matrix` runs the table and compares. When a run breaks what its options do not promise, the
+report says so, and names the option that does promise it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from copy import copy
+from typing import Final
+
+import msgspec
+
+from splitbrain.base.errors import PlanError
+from splitbrain.plan import Setting
+from splitbrain.plan.plan import FAULT_ALIASES
+from splitbrain.verdicts.guarantees import STRICT, Level, level_of
+from splitbrain.verdicts.verdict import AnomalyKind
+
+GUARANTEES: Final = ("linearizability", "durability", "read-your-writes", "monotonic-reads", "transactions")
+FAULTS: Final = ("", "partition", "kill", "pause", "partition+kill+pause")
+
+Configuration = Mapping[str, Setting]
+"""The value of each option that matters to a table, by name."""
+Faults = frozenset[str]
+"""The kinds of faults that may occur; empty for a run without faults."""
+
+
+class Promise(msgspec.Struct, frozen=True):
+    """Whether a guarantee holds, and why or why not, in one sentence. If it holds, a single violation is a bug."""
+
+    holds: bool
+    reason: str
+
+
+class Break:
+    """A condition under which a system does not promise some guarantees.
+
+    Args:
+        guarantees: Their names, separated by spaces.
+        reason: Why, as the rest of a sentence: "with --read serializable, …".
+        faults: Kinds of fault that can cause it, separated by spaces; "" if none is needed. "pause+power" needs both.
+        anomalies: The kinds of anomalies that it explains, separated by spaces. By default, those whose cause is a
+            stale read or something missing at the end; and if it gives up durability, also a lost write.
+        needs_replicas: Whether a cluster of one node is free of it.
+        options: By option, the values that allow it. Other options do not matter.
+    """
+
+    def __init__(
+        self,
+        guarantees: str,
+        reason: str,
+        faults: str = "",
+        anomalies: str = "",
+        *,
+        needs_replicas: bool = False,
+        **options: Collection[Setting],
+    ) -> None:
+        self._guarantees = frozenset(guarantees.split())
+        self.reason = reason
+        self.faults = tuple(_parse_faults(combination) for combination in faults.split())
+        self.anomalies = frozenset(anomalies.split())
+        self.needs_replicas = needs_replicas
+        self._options = options
+
+    def applies(self, configuration: Configuration, faults: Faults, guarantee: str) -> bool:
+        """Whether `guarantee` may break in this `configuration` (options by name), under these kinds of `faults`."""
+        if guarantee not in self._guarantees:
+            return False
+        if self.faults and not any(needed <= faults for needed in self.faults):
+            return False
+        return all(configuration[name] in values for name, values in self._options.items())
+
+    def explains(self, kind: AnomalyKind) -> bool:
+        """Whether it can cause an anomaly of this kind."""
+        if self.anomalies:
+            return kind.name in self.anomalies
+        if kind.cause == "lost write":
+            return "durability" in self._guarantees
+        return kind.cause != "corruption"
+
+
+def stale_reads(**options: Collection[Setting]) -> Break:
+    """Declare that with these options a node serves reads from its local, possibly stale copy."""
+    guarantees = "linearizability read-your-writes monotonic-reads transactions"
+    reason = "a node answers from what it has, and may lag behind"
+    return Break(guarantees, reason, faults="", anomalies="", needs_replicas=False, **options)
+
+
+class PromiseTable:
+    """Says which guarantees a system promises, with which settings and under which faults.
+
+    Args:
+        dimensions: The options that matter, each with its values, safest first.
+        breaks: What is not promised.
+        faults: Kinds of fault to run, alone and together ("partition+kill"), beside the usual ones and those
+            that a break names.
+        workloads: The workloads that test the guarantees.
+        guarantees: What the system promises. Each is named after the checker that judges it.
+        durability: The one of these that rules out the loss of acknowledged writes.
+        isolation: The level that its transactions keep, or the level for each value of the dimension `isolation`.
+        possible: Says whether the system accepts a configuration. By default, it accepts all.
+
+    Raises:
+        PlanError: There is no such level, or a value of `isolation` has none.
+    """
+
+    def __init__(
+        self,
+        dimensions: Mapping[str, Sequence[Setting]],
+        *breaks: Break,
+        faults: Sequence[str] = (),
+        workloads: Sequence[str] = ("register", "session"),
+        guarantees: Sequence[str] = GUARANTEES,
+        durability: str = "durability",
+        isolation: str | Mapping[str, str] = STRICT.name,
+        possible: Callable[[Configuration], bool] = lambda _: True,
+    ) -> None:
+        self.dimensions = dimensions
+        self.workloads = workloads
+        self.guarantees = guarantees
+        self.durability = durability
+        self.breaks = breaks
+        self.possible = possible
+        self._isolation = isolation
+        named_by_breaks = sorted(kind for exception in breaks for needed in exception.faults for kind in needed)
+        combinations = map(_parse_faults, [*FAULTS, *faults, *named_by_breaks])
+        self.faults = tuple(dict.fromkeys(combinations))  # without repetitions, in order
+        for value in dimensions.get("isolation", ("",)):
+            level = isolation if isinstance(isolation, str) else isolation.get(str(value), "")
+            if level_of(level) is None:
+                raise PlanError(f"`isolation` of a PromiseTable must give known levels, not {level!r} for {value!r}.")
+
+    def narrow(self, choices: Mapping[str, Collection[Setting]], kinds: Collection[str]) -> PromiseTable:
+        """Return the table without the values of options and the faults that aren't available.
+
+        Args:
+            choices: The allowed values of each of the system's options.
+            kinds: The kinds of faults that can be injected.
+        """
+        dimensions = {}
+        for name, values in self.dimensions.items():
+            if name in choices:
+                dimensions[name] = tuple(value for value in values if value in choices[name])
+        narrowed = copy(self)
+        narrowed.dimensions = dimensions
+        narrowed.faults = tuple(faults for faults in self.faults if faults.issubset(kinds))
+        return narrowed
+
+    def for_one_node(self) -> PromiseTable:
+        """Return the table without the breaks that need replicas."""
+        alone = copy(self)
+        alone.breaks = tuple(exception for exception in self.breaks if not exception.needs_replicas)
+        return alone
+
+    def level(self, configuration: Configuration) -> str:
+        """Return the isolation level that the guarantee "transactions" stands for in this configuration."""
+        if isinstance(self._isolation, str):
+            return self._isolation
+        return self._isolation[str(configuration["isolation"])]
+
+    def promise(
+        self, configuration: Configuration, faults: Faults, guarantee: str, kind: AnomalyKind | None = None
+    ) -> Promise:
+        """Say whether a guarantee is promised. It is, unless a break applies; the first such break gives the reason.
+
+        Args:
+            guarantee: One of `guarantees`. If "transactions" is among them, it may also be an isolation level.
+            kind: Asks only whether anomalies of this kind are ruled out; None asks about all.
+        """
+        # A checker of transactions names the isolation level that was broken, instead of a guarantee.
+        broken = None if guarantee in self.guarantees else level_of(guarantee)
+        if broken is not None:
+            kept = level_of(self.level(configuration))
+            assert kept is not None, "checked when the table was made"
+            if not _forbids(kept, broken, kind):
+                return Promise(holds=False, reason=f"transactions keep only the level {kept.name}")
+            guarantee = "transactions"
+        for exception in self.breaks:
+            if exception.applies(configuration, faults, guarantee) and (kind is None or exception.explains(kind)):
+                return Promise(holds=False, reason=exception.reason)
+        return Promise(holds=True, reason="no setting gives it up under these faults")
+
+    def survives_kills(self, configuration: Configuration) -> bool:
+        """Whether durability is promised in this configuration if servers are killed."""
+        return self.promise(configuration, frozenset({"kill"}), self.durability).holds
+
+
+def _parse_faults(combination: str) -> Faults:
+    """Parse "partition+kill"; "" is no fault."""
+    return frozenset(FAULT_ALIASES.get(kind, kind) for kind in combination.split("+") if kind)
+
+
+def _forbids(level: Level, broken: Level, kind: AnomalyKind | None) -> bool:
+    """Whether an isolation level forbids an anomaly of this kind, for which a checker has named the level `broken`."""
+    if kind is None:
+        return level.implies(broken)
+    weakest = level_of(kind.forbidden_from)
+    if weakest is not None:
+        return level.strength >= weakest.strength
+    return kind.cause == "corruption" or level.implies(broken)

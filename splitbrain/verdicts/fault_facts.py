@@ -1,0 +1,203 @@
+"""What a kind of fault does, as far as checkers and reports need to know it. They know no fault by its name.
+
+A `FaultKind` declares these facts. A run writes those of its kinds to `faults.json`, so that it can be judged and shown
+where its plug-ins are missing:
+
+    {"bitrot": {"summary": "flip bits in files", "effect": "kills", "damage": "permanent"}}
+
+A history that is read from a run directory has them in `Header.fault_kinds`. The facts of any other kind come from the
+registry.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from types import MappingProxyType
+from typing import Final, Literal
+
+import msgspec
+
+from splitbrain.base import registry
+from splitbrain.base.errors import PlanError, UsageError
+from splitbrain.base.memory import read_bounded
+from splitbrain.plan.plan import FAULT_ALIASES
+
+FAULTS_FILE: Final = "faults.json"
+
+Effect = Literal[
+    "cuts", "degrades", "kills", "restarts", "pauses", "shifts clocks", "fails over", "disturbs clients", "other"
+]
+Family = Literal["partition", "network", "client", "crash", "pause", "clock", "disk", "resources", "other"]
+"""The faults that a timeline draws alike."""
+_FAMILIES: Final[Mapping[Effect, Family]] = {
+    "cuts": "partition",
+    "degrades": "network",
+    "disturbs clients": "client",
+    "kills": "crash",
+    "restarts": "crash",
+    "pauses": "pause",
+    "shifts clocks": "clock",
+}
+Damage = Literal["none", "while active", "while recovering", "until restarted", "permanent"]
+
+
+class Verbs(msgspec.Struct, frozen=True):
+    """What a story says about the nodes of a fault.
+
+    Attributes:
+        start: When it begins, for one node and for several, as in ("is killed", "are killed").
+        end: When it is lifted, as in ("starts again", "start again").
+    """
+
+    start: tuple[str, str]
+    end: tuple[str, str]
+
+
+STARTS_AGAIN: Final = ("starts again", "start again")
+RESUMES: Final = ("resumes", "resume")
+HAS_THE_RIGHT_TIME: Final = ("has the right time again", "have the right time again")
+USUAL_VERBS: Final[Mapping[Effect, Verbs]] = {
+    "kills": Verbs(start=("is killed", "are killed"), end=STARTS_AGAIN),
+    "pauses": Verbs(start=("is paused", "are paused"), end=RESUMES),
+    "shifts clocks": Verbs(start=("has its clock changed", "have their clocks changed"), end=HAS_THE_RIGHT_TIME),
+}
+
+
+class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What a kind of fault does.
+
+    Attributes:
+        summary: The same in a few words.
+        effect: "cuts": nodes cannot talk to each other. "degrades": links are slow or unreliable. "kills": servers are
+            down until it is lifted. "restarts": servers end and start again while it lasts. "pauses": servers stand
+            still until it is lifted. "shifts clocks": wall clocks are wrong. "fails over": another node is promoted.
+            "disturbs clients": messages between clients and servers are lost or late.
+        damage: When a server that it hit may exit. "none": never. "while active": if it ran during the fault. "while
+            recovering": also if it was started just after the fault. "until restarted": if it ran during the fault,
+            at any time until its next start; it may also refuse to serve. "permanent": at any later time, and for good.
+        voids_promises: Whether no system promises anything once it has struck. What goes wrong from then on, on any
+            node, is reported as not promised.
+        loses_unsynced: Whether its nodes lose power, and with it all data that they have not synced.
+        noun: What one such fault is called, such as "power failure". Its plural ends in "s". Empty for "NAME fault".
+        verbs: What a story says about its nodes; null for the usual words of its effect.
+        family: How timelines draw it; null if that follows from its effect.
+    """
+
+    summary: str = ""
+    effect: Effect = "other"
+    damage: Damage = "none"
+    loses_unsynced: bool = False
+    noun: str = ""
+    verbs: Verbs | None = None
+    voids_promises: bool = False
+    family: Family | None = None
+
+    def find_family(self) -> Family:
+        """Return the declared family, or else that of the effect."""
+        return self.family or _FAMILIES.get(self.effect, "other")
+
+    @property
+    def hits_network(self) -> bool:
+        """Whether it changes links, and nothing else."""
+        return self.effect in ("cuts", "degrades")
+
+    @property
+    def crashes(self) -> bool:
+        """Whether servers lose their memory."""
+        return self.effect in ("kills", "restarts")
+
+    @property
+    def silences(self) -> bool:
+        """Whether servers answer nothing until it is lifted."""
+        return self.effect in ("kills", "pauses")
+
+    @property
+    def interrupts(self) -> bool:
+        """Whether servers stop running, if only for a moment."""
+        return self.crashes or self.silences
+
+    def acts_like(self, other: FaultFacts) -> bool:
+        """Whether both are known to do the same to a system, whatever they are called."""
+        if self.effect == "other" or self.effect != other.effect:
+            return False
+        return self.damage == other.damage and self.loses_unsynced == other.loses_unsynced
+
+    def can_amount_to(self, other: FaultFacts) -> bool:
+        """Whether a system may be unable to tell this fault from the other, plainer one.
+
+        Lost packets can cut a node off, a slow machine stands still at times, and a server that exits is as good as
+        killed. A disk that fails can lose what was not synced. A client whose messages are lost or late is like one
+        that is cut off or paused: its lease may run out.
+        """
+        if self is UNKNOWN or other.damage != "none":
+            return False
+        if other.loses_unsynced:
+            return self.loses_unsynced or self.damage in ("until restarted", "permanent")
+        if self.effect == "disturbs clients":
+            return other.effect in ("cuts", "pauses")
+        if other.effect == "cuts":
+            return self.hits_network or self.damage == "while recovering"
+        if other.effect == "kills":
+            return self.crashes or self.damage != "none"
+        return other.effect == "pauses" and self.effect in ("pauses", "other")
+
+
+UNKNOWN: Final = FaultFacts()
+"""The facts of a kind that nobody has declared. It excuses nothing."""
+NO_KINDS: Final[Mapping[str, FaultFacts]] = MappingProxyType({})
+
+
+def find_facts(kind: str, stored: Mapping[str, FaultFacts] = NO_KINDS) -> FaultFacts:
+    """Return the facts of a kind: those in `stored`, else those in the registry, else UNKNOWN."""
+    if kind in stored:
+        return stored[kind]
+    kind = FAULT_ALIASES.get(kind, kind)
+    if not registry.has("faults", kind):
+        return UNKNOWN
+    try:
+        return getattr(registry.load("faults", kind), "facts", UNKNOWN)
+    except PlanError:  # a product's driver may be missing on this machine
+        return UNKNOWN
+
+
+def name_fault(kind: str, stored: Mapping[str, FaultFacts] = NO_KINDS) -> str:
+    """Return the noun for one fault of a kind. Its plural ends in "s".
+
+    >>> [name_fault(kind) for kind in ("kill", "clock-skew", "latency")]
+    ['kill', 'clock skew', 'latency fault']
+    """
+    return find_facts(kind, stored).noun or f"{kind} fault"
+
+
+def encode_facts(kinds: Mapping[str, FaultFacts]) -> bytes:
+    """Return the content of `faults.json`."""
+    return msgspec.json.format(msgspec.json.encode(kinds), indent=1) + b"\n"
+
+
+def read_facts(folder: Path) -> dict[str, FaultFacts]:
+    """Read the facts in a run directory, by kind; {} if the file is missing, damaged or a link."""
+    file = folder / FAULTS_FILE
+    try:
+        if file.is_symlink() or not file.is_file():
+            return {}
+        return msgspec.json.decode(read_bounded(file), type=dict[str, FaultFacts])
+    except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+        return {}
+
+
+def require_facts(folder: Path, kinds: Iterable[str]) -> None:
+    """Refuse to judge a run without the facts of its faults. What they excuse would count as a violation.
+
+    Raises:
+        UsageError: Neither the run directory nor the registry has the facts of one of these kinds.
+    """
+    stored = read_facts(folder)
+    for kind in kinds:
+        if find_facts(kind, stored) is UNKNOWN:
+            file = folder / FAULTS_FILE
+            state = "damaged" if file.exists() else "missing"
+            raise UsageError(
+                f"{file} is {state}, and the fault {kind!r} is not installed, so the run cannot be judged."
+                " Restore the file, or add --plugin FILE."
+            )

@@ -1,0 +1,245 @@
+"""The result of a run, as stored in `verdict.json`. Its schema is docs/reference/verdict.schema.json.
+
+It depends only on the plan and on what the run recorded, so judging a stored run again gives the same bytes.
+Wall-clock times go to `log.jsonl` instead.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from splitbrain.verdicts.fault_facts import UNKNOWN, FaultFacts, find_facts
+from splitbrain.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE, AnomalyKind, Outcome, Verdict
+
+
+class FaultEvidence(msgspec.Struct, frozen=True):
+    """One fault, with its evidence and its effect on availability.
+
+    Attributes:
+        fault: Its id, such as "partition-3".
+        kind: Its kind, such as "partition" or "kill".
+        nodes: The nodes that it hit.
+        detail: A description for people, such as the shape of a partition.
+        start_ns: When it was injected, from the start of the run.
+        stop_ns: When it was lifted; null if it never was.
+        proven: Whether there is evidence for both its injection and its lifting, and none that the servers missed it.
+        evidence: That evidence, as sentences.
+        roles: The role of each node at the injection; empty if unknown.
+        phase: What the cluster was doing at the injection; empty if unknown.
+        first_success_s: The time from its injection to the first success of an operation that began after it.
+        recovery_s: The same from its lifting; null if it was not lifted or no operation succeeded afterwards.
+        unavailable_s: The longest time without a success that overlaps it.
+        dip: The share by which successes per second dropped during the fault, compared with before.
+        sides: The groups of nodes that a complete partition separates; empty for any other fault or shape.
+        program: The only program of its nodes that it hit; empty if it hit whole nodes.
+        crash_point: The file call that it waited for, as in "just after `dump` is renamed"; else empty.
+        file_damage: Each node and what a power failure undid or tore there, as in ["n1", "log is torn"].
+        offset_ms: The largest clock offset that was measured on its nodes, without a sign; 0 if none was.
+        facts: What its kind does. An older verdict lacks them, and gets them from the registry.
+    """
+
+    fault: str
+    kind: str
+    nodes: tuple[str, ...] = ()
+    detail: str = ""
+    start_ns: int = 0
+    stop_ns: int | None = None
+    proven: bool = False
+    evidence: tuple[str, ...] = ()
+    roles: tuple[str, ...] = ()
+    phase: str = ""
+    first_success_s: float | None = None
+    recovery_s: float | None = None
+    unavailable_s: float | None = None
+    dip: float | None = None
+    sides: tuple[tuple[str, ...], ...] = ()
+    program: str = ""
+    crash_point: str = ""
+    file_damage: tuple[tuple[str, str], ...] = ()
+    offset_ms: float = 0.0
+    facts: FaultFacts = UNKNOWN
+
+    def __post_init__(self) -> None:
+        if self.facts is UNKNOWN:
+            msgspec.structs.force_setattr(self, "facts", find_facts(self.kind))
+
+
+class FaultHits(msgspec.Struct, frozen=True):
+    """How many proven faults of a kind hit a node of a role in a phase; see `splitbrain.history.circumstances`.
+
+    Attributes:
+        kind, role, phase: The circumstance.
+        count: The number of faults; 0 if the circumstance was never tested.
+    """
+
+    kind: str
+    role: str
+    phase: str
+    count: int
+
+
+class Counts(msgspec.Struct, frozen=True):
+    """Client operations by how they ended; `running` never completed."""
+
+    operations: int
+    ok: int
+    fail: int
+    info: int
+    running: int = 0
+
+
+class Gap(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Evidence that a claim about a run lacks; see `harness/health/evidence.py`.
+
+    Attributes:
+        detail: A sentence about what is not shown.
+        advice: A sentence about what to change.
+        is_tolerated: Whether the run can be valid all the same.
+        caveat: For a tolerated gap that belongs in the headline, a clause such as "no change of leader was tested".
+        guarantees: The guarantees that it leaves untested, if it concerns only some.
+    """
+
+    detail: str
+    advice: str = ""
+    is_tolerated: bool = False
+    caveat: str = ""
+    guarantees: tuple[str, ...] = ()
+
+
+class Claim(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Something that a run is meant to show, besides the guarantees.
+
+    Attributes:
+        name: What it is about, such as "faults", "recovery", or the guarantee that it is evidence for.
+        shown: The claim in words, with its figures; "" if it is not shown.
+        gaps: What it lacks; empty if it is shown.
+    """
+
+    name: str
+    shown: str = ""
+    gaps: tuple[Gap, ...] = ()
+
+
+class ErrorCount(msgspec.Struct, frozen=True):
+    """How many operations ended with one error.
+
+    Attributes:
+        error: The error, as the history has it.
+        count: The number of operations.
+    """
+
+    error: str
+    count: int
+
+    def __str__(self) -> str:
+        return f'"{self.error}" ({self.count:,})'
+
+
+class Finding(msgspec.Struct, frozen=True, kw_only=True):
+    """All anomalies of one kind in a run, and whether they are a bug.
+
+    Attributes:
+        kind: What they have in common.
+        count: How many there are.
+        at_least: Whether there may be more.
+        out_of: The total, as in "3 of 100 writes are gone"; 0 if there is none.
+        checker: The checker that found most of them.
+        guarantees: The guarantees that they break, the most exact first.
+        promised: True if the system promises that this does not happen, so that it is a bug. False if the settings of
+            the run allow it. Null if the system does not say.
+        reason: Why it is promised or allowed; "" if the system does not say.
+        option: The setting that allows it, such as "--replication async"; "" if no single one does.
+        remedy: What to use instead of that setting, such as "--replication quorum".
+    """
+
+    kind: AnomalyKind
+    count: int
+    at_least: bool = False
+    out_of: int = 0
+    checker: str
+    guarantees: tuple[str, ...]
+    promised: bool | None = None
+    reason: str = ""
+    option: str = ""
+    remedy: str = ""
+
+    @property
+    def headline(self) -> str:
+        """Such as "Acknowledged writes were lost"."""
+        return self.kind.choose_headline(self.count)
+
+    @property
+    def text(self) -> str:
+        """Such as "856 of 2,923 acknowledged writes are gone"."""
+        return self.kind.describe_count(self.count, self.out_of, at_least=self.at_least)
+
+
+class Result(msgspec.Struct, frozen=True):
+    """The judgement of one run or of one history file.
+
+    Attributes:
+        schema: Version of this layout.
+        outcome: See `splitbrain.verdicts.verdict.Outcome`; exit_code: what the command exits with.
+        headline: One sentence.
+        reason: Why it is inconclusive, untested, infrastructure or harness; "" otherwise.
+        title: "leader-follower / register" or the file's name.
+        plan: The plan as JSON data; empty for a foreign history.
+        duration_ns: Time of the last event.
+        repeat: The command that runs the same plan again; "" for a foreign history.
+        faults: Every fault with its evidence, in order.
+        coverage: Every circumstance in which the plan's faults, or those that were injected, can hit; empty if there
+            were none, or if the circumstances are unknown.
+        claims: What the run has and has not shown, which is how strong the result is; empty for a foreign history.
+        unchecked: The guarantees that the workload usually checks, and that the plan left out.
+        blind_spots: The classes of bugs that the run's environment could not show, and how to get them, as sentences.
+        errors: For an untested run, the three commonest errors of its operations.
+        verdicts: One per checker, in the order they were asked.
+        findings: One for each kind of anomaly: bugs first, and then the most severe first.
+        symptoms: Like `findings`, for the symptoms in the verdicts, which reports and records name first.
+        interrupted: Whether a user ended the run early.
+        truncated: A sentence when the history was cut off, the run was interrupted, or the system didn't recover before
+            the final reads; else "".
+        notes: Sentences on how a file was read: its ignored fields, or the verdict and the settings of its run folder.
+    """
+
+    outcome: Outcome
+    headline: str
+    title: str
+    counts: Counts
+    verdicts: tuple[Verdict, ...]
+    findings: tuple[Finding, ...] = ()
+    symptoms: tuple[Finding, ...] = ()
+    schema: int = 1
+    reason: str = ""
+    plan: dict[str, Any] = msgspec.field(default_factory=dict)
+    duration_ns: int = 0
+    repeat: str = ""
+    faults: tuple[FaultEvidence, ...] = ()
+    coverage: tuple[FaultHits, ...] = ()
+    claims: tuple[Claim, ...] = ()
+    unchecked: tuple[str, ...] = ()
+    blind_spots: tuple[str, ...] = ()
+    errors: tuple[ErrorCount, ...] = ()
+    truncated: str = ""
+    interrupted: bool = False
+    notes: tuple[str, ...] = ()
+
+    @property
+    def exit_code(self) -> int:
+        """0 valid, 1 violation, 2 inconclusive or untested, 255 infrastructure or harness, 130 interrupted."""
+        if self.interrupted and self.outcome != "violation":
+            return INTERRUPTED_CODE
+        return EXIT_CODES[self.outcome]
+
+    @property
+    def gaps(self) -> list[Gap]:
+        """What the claims lack, tolerated or not."""
+        return [gap for claim in self.claims for gap in claim.gaps]
+
+    def to_json(self) -> bytes:
+        """Encode the result and its exit code as JSON, with sorted keys."""
+        data = msgspec.to_builtins(self)
+        data["exit_code"] = self.exit_code
+        return msgspec.json.format(msgspec.json.encode(data, order="deterministic"), indent=1)

@@ -1,0 +1,275 @@
+"""Cleanup removes the leftovers of a killed harness, and cannot be tricked into removing anything else."""
+
+from __future__ import annotations
+
+import io
+import os
+import pwd
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from splitbrain.base import ledger, shutdown
+from splitbrain.base.errors import InfrastructureError
+from splitbrain.base.ledger import Ledger, LedgerEntry, temporary_folder
+from tests.support.leftovers import remove_leftovers
+
+
+@pytest.fixture(autouse=True)
+def ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Give the test its own state folder and temporary folder. Returns the folder of ledgers."""
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    (tmp_path / "tmp").mkdir()
+    monkeypatch.setattr("tempfile.gettempdir", lambda: str(tmp_path / "tmp"))
+    return tmp_path / "state" / "splitbrain"
+
+
+def plant_ledger(folder: Path, *entries: LedgerEntry, name: str = "run-00.jsonl", mode: int = 0o700) -> Path:
+    """A ledger that nobody holds, as a killed harness would have left it."""
+    folder.mkdir(parents=True, exist_ok=True)
+    folder.chmod(mode)
+    (folder / name).write_bytes(b"".join(msgspec.json.encode(entry) + b"\n" for entry in entries))
+    return folder / name
+
+
+def test_a_folder_is_written_down_before_it_is_made(monkeypatch: pytest.MonkeyPatch, ledgers: Path) -> None:
+    made = []
+    ledger.choose_state_directory()
+
+    def mkdir(folder: Path, *_arguments: object, **_settings: object) -> None:
+        if folder.name.startswith("splitbrain-run-1-"):
+            (file,) = ledgers.iterdir()
+            made.append((folder, msgspec.json.decode(file.read_bytes(), type=LedgerEntry)))
+
+    with Ledger("run-1") as entries:
+        monkeypatch.setattr(Path, "mkdir", mkdir)
+        folder = entries.make_folder()
+        monkeypatch.undo()
+    assert made == [(folder, LedgerEntry("folder", str(folder)))]
+
+
+def test_nothing_is_left_of_a_run_that_is_over(tmp_path: Path, ledgers: Path) -> None:
+    with temporary_folder() as folder:
+        (folder / "nodes").mkdir()
+        assert folder.stat().st_mode & 0o777 == 0o700
+        assert remove_leftovers() == [], "its harness is alive"
+    assert list(ledgers.iterdir()) == list((tmp_path / "tmp").iterdir()) == []
+
+
+@pytest.mark.parametrize("mode", [0o755, 0o777, 0o750, 0o1777])
+def test_a_ledger_in_a_folder_that_others_can_open_is_not_trusted(tmp_path: Path, ledgers: Path, mode: int) -> None:
+    victim = tmp_path / "splitbrain-victim"
+    victim.mkdir()
+    plant_ledger(ledgers, LedgerEntry("folder", str(victim)), mode=mode)
+    plant_ledger(tmp_path / "tmp" / f"splitbrain-{os.geteuid()}", LedgerEntry("folder", str(victim)), mode=mode)
+    assert remove_leftovers(everything=True) == []
+    assert victim.exists()
+
+
+def test_a_ledger_behind_a_link_or_of_another_user_is_not_trusted(
+    tmp_path: Path, ledgers: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    victim = tmp_path / "splitbrain-victim"
+    victim.mkdir()
+    plant_ledger(tmp_path / "elsewhere", LedgerEntry("folder", str(victim)))
+    ledgers.parent.mkdir()
+    ledgers.symlink_to(tmp_path / "elsewhere")
+    assert remove_leftovers(everything=True) == []
+    ledgers.unlink()
+    (tmp_path / "elsewhere").rename(ledgers)
+    monkeypatch.setattr("os.geteuid", lambda: os.getuid() + 1)
+    assert remove_leftovers(everything=True) == []
+    assert victim.exists()
+
+
+@pytest.mark.parametrize(
+    ("kind", "name"),
+    [
+        ("folder", "{}/precious"),
+        ("folder", "{}/splitbrain-x/../precious"),
+        ("folder", "{}/splitbrain-link"),
+        ("folder", "{}/splitbrain-file"),
+        ("folder", "precious"),
+        ("folder", "/"),
+        ("namespace", "production"),
+        ("namespace", "-all"),
+        ("link", "eth0"),
+        ("link", "lo"),
+        ("user", "root"),
+    ],
+)
+def test_only_resources_with_our_prefix_are_removed(
+    tmp_path: Path, ledgers: Path, monkeypatch: pytest.MonkeyPatch, kind: str, name: str
+) -> None:
+    monkeypatch.setattr("splitbrain.base.commands.run", lambda arguments: pytest.fail(f"ran {arguments}"))
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "precious").mkdir()
+    (tmp_path / "splitbrain-link").symlink_to(tmp_path / "precious")
+    (tmp_path / "splitbrain-file").touch()
+    plant_ledger(ledgers, LedgerEntry(kind, name.format(tmp_path)))
+    assert remove_leftovers(everything=True) == []
+    assert (tmp_path / "precious").is_dir()
+    assert (tmp_path / "splitbrain-file").exists()
+
+
+def test_a_torn_ledger_is_discarded(ledgers: Path) -> None:
+    plant_ledger(ledgers, name="torn-00.jsonl").write_bytes(b'{"kind":"fol')
+    plant_ledger(ledgers, name="torn-01.jsonl").write_bytes(b'{"kind":"folder","name":"\xa8"}\n')
+    assert remove_leftovers() == []
+    assert list(ledgers.iterdir()) == []
+
+
+def test_no_folder_is_created_if_its_entry_does_not_fit_on_the_disk(tmp_path: Path) -> None:
+    class AlmostFull(io.BytesIO):
+        name = "ledger"
+
+        def write(self, line: bytes) -> int:
+            return super().write(line[:5])
+
+    with Ledger() as entries:
+        real_file = entries._file
+        entries._file = AlmostFull()
+        with pytest.raises(InfrastructureError, match="the disk is full"):
+            entries.make_folder()
+        entries._file = real_file
+    assert list((tmp_path / "tmp").iterdir()) == []
+
+
+def test_a_safe_place_is_found_or_the_run_refuses(
+    tmp_path: Path, ledgers: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The state folder, and then the temporary folder too, already exists with unsafe permissions."""
+    fallback = tmp_path / "tmp" / f"splitbrain-{os.geteuid()}"
+    plant_ledger(ledgers, mode=0o777)
+    with temporary_folder():
+        assert len(list(fallback.iterdir())) == 1
+    fallback.chmod(0o755)
+    with pytest.raises(InfrastructureError, match="There is no safe place"), temporary_folder():
+        pass
+
+
+def test_ledgers_are_in_one_place_and_a_test_never_sees_those_of_others(
+    tmp_path: Path, ledgers: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fallback = tmp_path / "tmp" / f"splitbrain-{os.geteuid()}"
+    assert ledger._list_candidate_folders() == [ledgers, fallback]
+    monkeypatch.delenv("XDG_STATE_HOME")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    home = Path(pwd.getpwuid(os.geteuid()).pw_dir)
+    assert ledger._list_candidate_folders() == [home / ".local" / "state" / "splitbrain", fallback]
+    monkeypatch.setattr("pwd.getpwuid", {}.__getitem__)  # raises KeyError, as for an unknown user
+    assert ledger._list_candidate_folders() == [fallback]
+
+
+def test_no_folder_is_made_where_everybody_could_replace_it(tmp_path: Path) -> None:
+    (tmp_path / "open").mkdir()
+    (tmp_path / "open").chmod(0o777)
+    with pytest.raises(InfrastructureError, match="everybody can replace"), temporary_folder(tmp_path / "open"):
+        pass
+    (tmp_path / "open").chmod(0o1777)
+    with temporary_folder(tmp_path / "open") as folder:
+        assert folder.parent == tmp_path / "open"
+
+
+def test_two_cleanups_at_once_do_not_disturb_a_run_that_begins(monkeypatch: pytest.MonkeyPatch, ledgers: Path) -> None:
+    """A cleanup may see a ledger before its run has locked it; then the run takes another."""
+    lock = ledger.fcntl.flock
+    seen = []
+
+    def flock(file: object, how: int) -> None:
+        if not seen:
+            seen.extend(ledgers.iterdir())
+            assert remove_leftovers() == []
+        lock(file, how)
+
+    monkeypatch.setattr(ledger.fcntl, "flock", flock)
+    with Ledger() as entries:
+        entries.make_folder()
+        assert len(list(ledgers.iterdir())) == 1
+        assert not seen[0].exists()
+
+
+def test_mounts_are_found_behind_a_link_and_with_a_space(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "with space").mkdir()
+    (tmp_path / "link").symlink_to("with space")
+    monkeypatch.setattr("splitbrain.base.host_resources.MOUNTS", tmp_path / "mountinfo")
+    commands: list[list[str]] = []
+    monkeypatch.setattr("splitbrain.base.commands.run", commands.append)
+    with temporary_folder(tmp_path / "link") as folder:
+        assert folder.parent.name == "with space"
+        escaped = str(folder).replace(" ", "\\040")
+        (tmp_path / "mountinfo").write_text(f"36 35 7:3 / {escaped}/n1 rw - ext4 /dev/loop3 rw\n")
+    assert commands == [["umount", "--lazy", f"{folder}/n1"]]
+
+
+def test_a_folder_that_stays_does_not_stop_the_cleanup(
+    tmp_path: Path, ledgers: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folders = [tmp_path / f"splitbrain-{name}" for name in ("stuck", "second", "third")]
+    stuck, second, third = folders
+    for folder in folders:
+        folder.mkdir()
+    kept = plant_ledger(
+        ledgers, LedgerEntry("folder", str(stuck)), LedgerEntry("folder", str(second)), name="a-00.jsonl"
+    )
+    plant_ledger(ledgers, LedgerEntry("folder", str(third)), name="b-00.jsonl")
+    monkeypatch.setattr("splitbrain.base.host_resources.RETRIES_S", (0.0,))
+
+    def remove_unless_stuck(folder: Path, **_settings: object) -> None:
+        if folder != stuck:
+            folder.rmdir()
+
+    with monkeypatch.context() as patch, pytest.raises(InfrastructureError, match="stuck could not be removed"):
+        patch.setattr("shutil.rmtree", remove_unless_stuck)
+        remove_leftovers()
+    assert [folder for folder in folders if folder.exists()] == [stuck]
+    assert list(ledgers.iterdir()) == [kept]
+
+
+@pytest.fixture
+def undone(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The names of the entries that were undone. The undo of an entry named "stuck" fails."""
+    names = []
+
+    def undo(entry: LedgerEntry) -> bool:
+        if entry.name == "stuck":
+            raise InfrastructureError("it is stuck")
+        names.append(entry.name)
+        return True
+
+    monkeypatch.setattr(ledger, "resolve_name", lambda _name: undo)
+    return names
+
+
+def test_only_the_entry_whose_undo_failed_stays_and_is_reported(undone: list[str]) -> None:
+    with pytest.raises(InfrastructureError, match="Cannot undo fault stuck"), Ledger("r1") as entries:
+        for kind, name in [("test data", "table"), ("fault", "first"), ("fault", "stuck"), ("fault", "last")]:
+            entries.add(LedgerEntry(kind, name, remedy=f"repair {name}"))
+    assert undone == ["last", "first", "table"]
+    assert [change.entry.name for change in ledger.list_leftovers()] == ["stuck"]
+    [message] = shutdown.leftovers.values()
+    assert "splitbrain cleanup --run r1" in message and "repair stuck" in message
+
+
+def test_credentials_are_used_by_the_run_but_not_stored(undone: list[str], ledgers: Path) -> None:
+    command = "heal --password hunter22"
+    with Ledger("r1") as entries:
+        entries.add(LedgerEntry("fault", "mark", remedy=command, commands={"lift": command}))
+        [file] = ledgers.iterdir()
+        stored = file.read_bytes()
+    assert b"hunter22" not in stored
+    file.write_bytes(stored)
+    with pytest.raises(InfrastructureError, match="needs credentials"):
+        remove_leftovers()
+    assert undone == ["mark"]
+    assert "heal --password REDACTED" in shutdown.describe_leftovers()
+
+
+def test_a_change_without_an_undo_stays_until_it_is_reported(ledgers: Path) -> None:
+    plant_ledger(ledgers, LedgerEntry(ledger.MANUAL, "some keys", "delete them"))
+    assert remove_leftovers() == []
+    messages: list[str] = []
+    assert list(ledger.undo_leftovers(lambda _change: True, report_manual=messages.append)) == []
+    assert messages == ["Left in place: some keys, of the run run. To undo that, delete them."]
+    assert list(ledgers.iterdir()) == []

@@ -1,0 +1,38 @@
+"""Which operations write, and which family each kind of fault belongs to."""
+
+import pytest
+
+from splitbrain.history.functions import may_write
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.profile import learn_profile
+
+READING = [["r", "x", None]]
+WRITING = [["r", "x", None], ["append", "x", 1]]
+
+
+@pytest.mark.parametrize(
+    ("f", "value", "expected"),
+    [
+        ("read", None, False),
+        ("get", None, False),
+        ("dequeue", None, True),
+        ("acquire", None, True),
+        ("txn", READING, False),
+        ("txn", WRITING, True),
+        ("txn", [["write", "x", 1]], True),
+        ("txn", None, True),
+    ],
+)
+def test_only_an_operation_that_may_change_data_is_a_write(f, value, expected):
+    assert may_write(Op(process=0, f=f, value=value)) is expected
+
+
+def test_a_read_only_transaction_shows_no_recovery():
+    events = [
+        Op(process=NEMESIS, type="ok", f="stop-kill", value={"fault": "kill-1"}, time=0),
+        Op(process=0, type="invoke", f="txn", value=READING, time=1),
+        Op(process=0, type="ok", f="txn", value=READING, time=10**9),
+        Op(process=0, type="invoke", f="txn", value=WRITING, time=2 * 10**9),
+        Op(process=0, type="ok", f="txn", value=WRITING, time=3 * 10**9),
+    ]
+    assert learn_profile(events).recoveries_s == (3.0,)

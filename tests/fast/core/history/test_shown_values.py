@@ -1,0 +1,9 @@
+"""Values of a history in messages."""
+
+from __future__ import annotations
+
+from splitbrain.history.validate import quote_value
+
+
+def test_invisible_characters_are_written_out_as_json_has_them() -> None:
+    assert quote_value("a\U000e0001\u202e") == '"a\\udb40\\udc01\\u202e"'

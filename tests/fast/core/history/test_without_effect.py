@@ -1,0 +1,160 @@
+"""Faults whose own evidence is refuted by what the product did."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from splitbrain.harness.health.evidence import RecordedRun, weigh_claims
+from splitbrain.harness.runs.own_faults import declare_own_faults
+from splitbrain.history import Header, History
+from splitbrain.history.fault_effects import assess_faults
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.plan import Plan
+from splitbrain.plan.plan import OwnFault
+
+
+def fault(kind: str, number: int, between: list[Op], **lifted: Any) -> list[Op]:
+    """A proven fault of n1, with events between its injection and its lifting."""
+    value = {"fault": f"{kind}-{number}", "kind": kind, "nodes": ["n1"], "proven": True, "evidence": "seen"}
+    start = Op(process=NEMESIS, f=f"start-{kind}")
+    stop = Op(process=NEMESIS, f=f"stop-{kind}")
+    return [start, start.ok(value), *between, stop, stop.ok({**value, **lifted})]
+
+
+def operation(type_: str = "ok", node: str = "n1") -> list[Op]:
+    invocation = Op(process=0, f="read", key="k", node=node)
+    if type_ == "ok":
+        return [invocation, invocation.ok()]
+    return [invocation, getattr(invocation, type_)("timeout")]
+
+
+def make_history(*events: Op) -> History:
+    """Number the events, and put them a tenth of a second apart."""
+    numbered = [replace(op, index=index, time=index * 10**8) for index, op in enumerate(events)]
+    return History(Header(splitbrain=1), numbered)
+
+
+def list_reasons(*events: Op) -> list[str]:
+    kinds = tuple({op.value["kind"] for op in events if op.process == NEMESIS and op.value})
+    claims = weigh_claims(RecordedRun(make_history(*events), Plan(nemesis=kinds), None))
+    [gaps] = [claim.gaps for claim in claims if claim.name == "faults"]
+    return [gap.detail for gap in gaps if gap.detail != "No operation ran during a fault."]
+
+
+@pytest.mark.parametrize("kind", ["kill", "stop", "power", "pause", "freeze", "corrupt"])
+def test_a_node_that_answers_while_it_is_silenced_refutes_the_fault(kind: str) -> None:
+    events = fault(kind, 1, operation())
+    assert list_reasons(*events) == [
+        f"{kind}-1 did not stop n1: it answered the operation 'read' 0.30 s after the injection began."
+    ]
+    [window] = assess_faults(make_history(*events))
+    assert not window.proven
+    assert window.evidence[-1] == window.refutation
+
+
+def test_several_refuted_faults_of_a_kind_share_one_sentence() -> None:
+    [reason] = list_reasons(*fault("pause", 1, operation()), *fault("pause", 2, operation()))
+    assert reason.endswith("The same holds for 1 more fault.")
+
+
+def test_failed_operations_and_answers_of_other_nodes_refute_nothing() -> None:
+    assert list_reasons(*fault("pause", 1, operation(node="n2") + operation("fail") + operation("info"))) == []
+
+
+def test_an_operation_that_began_before_the_injection_or_ended_after_the_lifting_refutes_nothing() -> None:
+    invocation, completion = operation()
+    start, started, stop, stopped = fault("pause", 1, [])
+    assert list_reasons(invocation, start, started, completion, stop, stopped) == []
+    assert list_reasons(start, started, invocation, stop, stopped, completion) == []
+    assert list_reasons(start, started, invocation, stop, completion, stopped) == []
+
+
+def test_a_server_that_only_restarts_or_is_cut_off_may_answer() -> None:
+    for kind in ("restart", "crash-loop", "partition", "cpu"):
+        assert list_reasons(*fault(kind, 1, operation())) == []
+
+
+def test_a_kind_of_fault_is_ineffective_only_if_none_reached_the_servers() -> None:
+    missed = {"reached": False, "evidence": ["all pass again", "no packet met it"]}
+    [reason] = list_reasons(*fault("port", 1, [], **missed), *fault("port", 2, [], **missed), *fault("kill", 3, []))
+    assert reason == "No port fault reached the servers: no packet met it."
+    both = [*fault("port", 1, [], **missed), *fault("port", 2, [], reached=True)]
+    assert list_reasons(*both) == []
+    assert [window.proven for window in assess_faults(make_history(*both))] == [False, True]
+
+
+def test_a_stop_that_a_crash_point_cut_short_is_not_refuted() -> None:
+    invocation, completion, *rest = fault("stop", 1, operation())
+    assert list_reasons(invocation, replace(completion, value=completion.value | {"cut_short": True}), *rest) == []
+
+
+def test_a_crash_during_a_stop_ends_when_the_stop_is_lifted() -> None:
+    stop, stopped, start, started = fault("stop", 1, [])
+    kill, killed, lift, lifted = fault("kill", 2, [])
+    cut_short = replace(stopped, value=stopped.value | {"cut_short": True})
+    assert list_reasons(stop, cut_short, kill, killed, start, *operation(), started, lift, lifted) == []
+    assert list_reasons(stop, cut_short, kill, killed, *operation(), start, started, lift, lifted) != []
+
+
+def test_a_fault_of_which_nothing_is_known_does_not_excuse_those_that_missed() -> None:
+    missed = {"reached": False, "evidence": ["no packet met it"]}
+    reason, _ = list_reasons(*fault("port", 1, [], **missed), *fault("port", 2, []))
+    assert reason == "No port fault reached the servers: no packet met it."
+    assert list_reasons(*fault("port", 1, []), *fault("port", 2, [])) == []
+
+
+def test_short_cuts_that_nothing_met_are_no_test_if_there_was_no_other_fault() -> None:
+    unmet = fault("partition", 1, [], unmet=True)
+    assert list_reasons(*unmet) == [
+        "The only faults were network faults, and they affected no traffic between the servers."
+    ]
+    assert list_reasons(*unmet, *fault("kill", 2, [])) == []
+    assert list_reasons(*unmet, *fault("partition", 2, [], reached=True)) == []
+
+
+def test_the_advice_for_a_refuted_fault_of_the_plan_is_about_its_commands() -> None:
+    plan = Plan(nemesis=("nap",), own_faults={"nap": OwnFault(inject="true", lift="true", effect="pauses")})
+    declare_own_faults(plan)
+    claims = weigh_claims(RecordedRun(make_history(*fault("nap", 1, operation())), plan, None))
+    [advice] = [gap.advice for claim in claims for gap in claim.gaps if "did not stop" in gap.detail]
+    assert advice.startswith("Check own_faults.nap: `inject`")
+
+
+def slow_operation() -> list[Op]:
+    invocation, completion = operation()
+    return [invocation, *[Op(process=NEMESIS, type="info", f="note")] * 10, completion]
+
+
+@pytest.mark.parametrize(
+    ("during", "had_effect"),
+    [(operation(), False), (operation("fail"), True), (operation("info"), True), (slow_operation(), True)],
+)
+def test_packets_of_bystanders_count_only_if_the_clients_felt_the_fault(during: list[Op], had_effect: bool) -> None:
+    events = fault("partition", 1, during, reached=True, only_bystanders=True)
+    [window] = assess_faults(make_history(*operation(), *events))
+    assert window.had_effect == had_effect
+
+
+@pytest.mark.parametrize(
+    ("during", "had_effect"),
+    [
+        pytest.param(operation("fail") * 12 + operation() * 18, False, id="as many aborts as ever"),
+        pytest.param(operation("fail") * 30, True, id="only aborts"),
+        pytest.param(operation("fail") * 9 + operation() * 20 + operation("info"), True, id="a new timeout"),
+    ],
+)
+def test_routine_errors_do_not_show_that_a_fault_was_felt(during: list[Op], had_effect: bool) -> None:
+    usual = operation("fail") * 10 + operation() * 20
+    [window] = assess_faults(make_history(*usual, *fault("partition", 1, during, reached=True, only_bystanders=True)))
+    assert window.had_effect == had_effect
+
+
+@pytest.mark.parametrize("suffering", [operation("fail"), slow_operation()])
+def test_what_clients_felt_during_another_fault_does_not_count(suffering: list[Op]) -> None:
+    during = [*operation(), *fault("restart", 2, suffering)]
+    events = fault("partition", 1, during, reached=True, only_bystanders=True)
+    partition, _ = assess_faults(make_history(*operation(), *events))
+    assert not partition.had_effect

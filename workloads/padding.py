@@ -1,0 +1,116 @@
+"""Large values with small histories: the history has a number, and the system gets a long text that begins with it.
+
+    7  →  "7:9f86d081884c7d65…"  →  7
+
+The number and the run's seed decide the text, so every client can check every byte that it reads. A text that is cut
+short, damaged, or pieced together from two is recorded as a short description. Nobody wrote that, so the checkers
+report it.
+
+Sizes are spread evenly over the orders of magnitude. If that would fill disks and memories, fewer values are large.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+import re
+from dataclasses import dataclass
+from itertools import takewhile
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from splitbrain.history.op import Op
+from splitbrain.interfaces.protocols import Client
+
+BYTES_PER_S: Final = 1_000_000
+"""What the large values add up to on average, if every operation writes one."""
+SMALL_BYTES: Final = 256
+"""The most that the other values have."""
+PLAIN_BYTES_MAX: Final = 40
+"""A longer text in an answer cannot be a key or a word of the protocol."""
+_PADDED: Final = re.compile(r"(\d{1,18}):")
+
+
+@dataclass(frozen=True)
+class Padding:
+    """Turns numbers into texts, and back.
+
+    Attributes:
+        bytes_max: The size of the largest text.
+        rate: Operations per second.
+        seed: The run's seed. With it, a value that an earlier run left behind does not pass.
+    """
+
+    bytes_max: int
+    rate: float
+    seed: int
+
+    def pad(self, value: Any) -> Any:
+        """Return the text for a whole number. Any other value, and a number that draws a tiny size, stays as it is."""
+        if type(value) is not int or value < 0:
+            return value
+        head = f"{value}:"
+        filler_size = self._choose_size(value) - len(head)
+        if filler_size <= 0:
+            return value
+        # A hash cannot be compressed much, and differs at every position from that of another number.
+        filler = hashlib.shake_128(f"{self.seed} {value}".encode()).hexdigest(filler_size // 2 + 1)
+        return head + filler[:filler_size]
+
+    def strip(self, answer: Any) -> Any:
+        """Replace each padded text in an answer, at any depth, by its number, or by what is wrong with it."""
+        if isinstance(answer, list | tuple):
+            return [self.strip(part) for part in answer]
+        if isinstance(answer, dict):
+            return {name: self.strip(part) for name, part in answer.items()}
+        if not isinstance(answer, str):
+            return answer
+        head = _PADDED.match(answer)
+        if head is None:
+            return answer if len(answer) <= PLAIN_BYTES_MAX else f"damaged: {len(answer)} bytes, {answer[:12]!r}"
+        number = int(head[1])
+        written = str(self.pad(number))
+        if answer == written:
+            return number
+        right_count = sum(takewhile(bool, map(str.__eq__, answer, written)))
+        return f"damaged {number}: wrong from byte {right_count} of {len(written)}"
+
+    def _choose_size(self, number: int) -> int:
+        digest = hashlib.shake_128(f"size {self.seed} {number}".encode()).digest(8)
+        class_draw = int.from_bytes(digest[:4]) / 2**32
+        size_draw = int.from_bytes(digest[4:]) / 2**32
+        mean_bytes = self.bytes_max / math.log(self.bytes_max + 1)
+        is_large = class_draw * mean_bytes * self.rate < BYTES_PER_S
+        largest = self.bytes_max if is_large else min(self.bytes_max, SMALL_BYTES)
+        return int((largest + 1) ** size_draw)
+
+
+class PaddedValues:
+    """A `Client` that wraps another one: it pads what is written, and checks and strips what is read."""
+
+    def __init__(self, client: Client, padding: Padding) -> None:
+        self._client = client
+        self._padding = padding
+
+    async def invoke(self, op: Op) -> Op:
+        completion = await self._client.invoke(replace(op, value=self._pad_argument(op)))
+        return replace(completion, value=self._padding.strip(completion.value))
+
+    async def close(self) -> None:
+        await self._client.close()
+
+    def _pad_argument(self, op: Op) -> Any:
+        if op.f in ("write", "put"):
+            return self._padding.pad(op.value)
+        if op.f == "cas":
+            return [self._padding.pad(value) for value in op.value]
+        if op.f in ("txn", "send"):
+            return [self._pad_step(step) for step in op.value]
+        return op.value
+
+    def _pad_step(self, step: list[Any]) -> list[Any]:
+        if step[0] not in ("put", "send"):
+            return step
+        f, key, value = step
+        return [f, key, self._padding.pad(value)]
