@@ -16,6 +16,7 @@ from typing import ClassVar, Final, Generic, TypeVar
 from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.harness.archive.record import DECIDED, Record
 from splitbrain.harness.archive.store import Run
+from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.publishing.keep import keep
 from splitbrain.harness.publishing.pages import current_versions
 from splitbrain.harness.runs.execute import Detail, execute, judge_remains
@@ -130,7 +131,7 @@ class WorkerContext:
                 ends early at an exit that is a violation.
         """
         if self.cut_off_by:
-            return judge_remains(test, self.run, self.cut_off_by, [self.watchdog])
+            return judge_remains(test, self.run, Failure("infrastructure", self.cut_off_by), [self.watchdog])
         self.run.log("run", repeat=repeat_command(test.plan), versions=find_versions(test.plan.system))
         record: Detail = "messages"
         processor_limit_s = None
@@ -151,6 +152,11 @@ class WorkerContext:
         except UsageError as error:
             raise MistakeInPlanError(str(error)) from error
         return replace(finished, run=self.run)
+
+    def reject(self, finished: FinishedRun, reason: str) -> FinishedRun:
+        """Analyze a run again, now that its setup is known to be at fault. It is untested, also for a later `check`."""
+        again = judge_remains(finished.test, self.run, Failure("untested", reason), [self.watchdog])
+        return replace(finished, result=again.result)
 
     def repeat(self, finished: FinishedRun, record: Detail = "nothing") -> FinishedRun:
         """Repeat a simulated run. It writes inside the first run's directory, so a killed worker leaves no files."""

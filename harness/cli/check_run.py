@@ -15,13 +15,12 @@ from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.cli.check_result import REPORTS_END, CheckResult, with_story, with_story_of_excerpt
 from splitbrain.harness.judging.choosing import apply_process_options, warn_of_idle_pool
-from splitbrain.harness.judging.judge import with_failure
 from splitbrain.harness.judging.loading import load_history, read_within
 from splitbrain.harness.judging.long_history import judge_long_file
 from splitbrain.harness.judging.options import CheckOptions
+from splitbrain.harness.judging.outcome import REFUTED
 from splitbrain.harness.judging.run_facts import read_failure, read_run_facts
 from splitbrain.harness.judging.suites import get_current_name
-from splitbrain.harness.judging.verifying import REFUTED
 from splitbrain.harness.judging.whole_history import judge_by_options
 from splitbrain.harness.publishing import keep, records, stories
 from splitbrain.harness.runs.read_back import read_and_judge
@@ -97,8 +96,8 @@ def _check_long_run_as_planned(run: Run, options: CheckOptions, progress: Progre
 def _check_long_run(run: Run, checkers: Sequence[Checker], options: CheckOptions, progress: Progress) -> CheckResult:
     """Judge a run whose history does not fit into --memory. That shows less than the run did, so nothing is written."""
     budget = options.new_budget(progress)
-    broken_keys, result = judge_long_file(options, budget, checkers, is_run=True)
-    return with_story_of_excerpt(broken_keys, with_failure(result, read_failure(run)), budget, progress)
+    broken_keys, result = judge_long_file(options, budget, checkers, is_run=True, failure=read_failure(run))
+    return with_story_of_excerpt(broken_keys, result, budget, progress)
 
 
 def _with_process_options(test: Test, options: CheckOptions) -> Test:

@@ -413,7 +413,7 @@ class SupervisedNode(ABC):
                 await self._signal(program.name, "kill")
             await asyncio.sleep(POLL_S)
         if is_overdue:
-            self.slow_stops.append(Overrun.of_stop(limit, self.name, program.name))
+            self.slow_stops.append(Overrun.of_stop(limit, self.name, program.name, at_s=deadline_s))
         elif program_exit.code in CRASHED:
             self._record_exit(program, program_exit, was_stopping=True)
             await self._note_exit_in_log(program, program_exit)

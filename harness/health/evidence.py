@@ -26,17 +26,17 @@ from typing import Final
 
 import numpy as np
 import numpy.typing as npt
+from msgspec.structs import replace
 
 from splitbrain.base.words import format_count
 from splitbrain.checkers.core.wording import format_times
 from splitbrain.harness.health import refusals, replicas
 from splitbrain.harness.health.coverage import FIX_ERRORS, Activity, count_errors
+from splitbrain.harness.health.exemptions import find_excuse, may_stay_down
 from splitbrain.harness.health.exits import (
     describe_exit,
     describe_exit_status,
-    find_excuse,
     may_be_slow,
-    may_stay_down,
 )
 from splitbrain.harness.health.statistics import OUTAGE_S
 from splitbrain.history import History, Operations
@@ -1042,12 +1042,12 @@ def _describe_exits(run: RecordedRun) -> str:
 def _note_untested_promises(run: RecordedRun) -> Iterator[Gap]:
     for name, options in run.untested_promises.items():
         detail = f"The guarantee {name} was not checked: test it in another run, with {options}."
-        yield Gap(detail, is_tolerated=True, caveat=f"{name} was not checked")
+        yield Gap(detail, is_tolerated=True, caveat=f"{name} was not checked", rule=f"unchecked {name}")
 
 
 def _note_checker_caveats(run: RecordedRun) -> Iterator[Gap]:
     for caveat in run.caveats:
-        yield Gap(f"{caveat.capitalize()}.", is_tolerated=True, caveat=caveat)
+        yield Gap(f"{caveat.capitalize()}.", is_tolerated=True, caveat=caveat, rule=caveat)
 
 
 # ── the table ────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -1099,11 +1099,11 @@ def weigh_claims(run: RecordedRun) -> tuple[Claim, ...]:
         # Nothing else has happened. If the limit is set, `exits` reports a violation.
         limit = overruns[0].limit
         if limit.kind == "set":
-            return (Claim(name="operations", gaps=(Gap("No operation was sent."),)),)
-        return (Claim(name="servers", gaps=(Gap(overruns[0].detail, _advise_on_limit(limit)),)),)
+            return (Claim(name="operations", gaps=(Gap("No operation was sent.", rule="start"),)),)
+        return (Claim(name="servers", gaps=(Gap(overruns[0].detail, _advise_on_limit(limit), rule="start"),)),)
     claims = []
     for name, needs in NEEDS.items():
-        gaps = tuple(gap for need in needs for gap in need(run))
+        gaps = tuple(_with_rule(gap, need) for need in needs for gap in need(run))
         if gaps:
             claims.append(Claim(name=name, gaps=gaps))
         elif name in _DESCRIPTIONS:
@@ -1111,3 +1111,7 @@ def weigh_claims(run: RecordedRun) -> tuple[Claim, ...]:
             if sentence:
                 claims.append(Claim(name=name, shown=sentence))
     return tuple(claims)
+
+
+def _with_rule(gap: Gap, need: Need) -> Gap:
+    return replace(gap, rule=gap.rule or need.__name__.removeprefix("_need_").removeprefix("_note_"))

@@ -2,9 +2,7 @@
 
     n2: the server exited with code 1 at 4.2 s, and never ran again: IndexError: list index out of range
 
-Stopping is the right answer to a disk that fails, to damaged files, to a lack of memory, and to being removed from the
-cluster. Such an exit is only reported, and so is one that the system declares as normal. After a fault that voids all
-promises, any server may stop, since replication can carry the damage to it.
+An exit that an exemption covers (`exemptions.py`) is no anomaly, and is only reported.
 """
 
 from __future__ import annotations
@@ -17,6 +15,14 @@ from splitbrain.base.words import format_count
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.harness.health.exemptions import (
+    GRACE_S,
+    SERVER_EXIT,
+    SERVER_NOT_BACK,
+    find_excuse,
+    may_stay_down,
+    to_ns,
+)
 from splitbrain.history.exit_reasons import make_signature
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import (
@@ -32,8 +38,6 @@ from splitbrain.history.upgrades import NodeUpgrade
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
-GRACE_S: Final = 5.0
-"""How long after the lifting a server that ran into temporary damage may take to exit."""
 AFTER_UPGRADE: Final = "After the upgrade, "
 DAMAGES_MAX: Final = 2
 """How many torn files or unsynced folders a sentence names."""
@@ -41,7 +45,7 @@ QUOTE_MAX: Final = 270
 """How many characters to quote from the end of a log. The terminal report would cut off the end of a longer quote."""
 
 EXITED: Final = AnomalyKind(
-    name="server-exit",
+    name=SERVER_EXIT,
     headline="Servers exited unasked",
     single="A server exited unasked",
     one="server exited unasked",
@@ -49,7 +53,7 @@ EXITED: Final = AnomalyKind(
     severity=46,
 )
 NOT_BACK: Final = AnomalyKind(
-    name="server-not-back",
+    name=SERVER_NOT_BACK,
     headline="Servers did not come back",
     single="A server did not come back",
     one="server did not come back",
@@ -83,7 +87,14 @@ def check_servers(
             sentence = f"{AFTER_UPGRADE}{sentence}"
         signature = make_signature(server_exit.reason)
         anomalies.append(
-            Anomaly(name=EXITED.name, guarantee=STABILITY, sentence=sentence, key=server_exit.node, signature=signature)
+            Anomaly(
+                name=EXITED.name,
+                guarantee=STABILITY,
+                sentence=sentence,
+                key=server_exit.node,
+                signature=signature,
+                proven_ns=to_ns(server_exit.noticed_s),
+            )
         )
 
     reported_nodes = {anomaly.key for anomaly in anomalies}
@@ -124,45 +135,6 @@ def check_servers(
         counts={"anomalies": len(anomalies)},
     )
     return with_facts(with_anomalies(verdict, anomalies), INFO)
-
-
-def find_excuse(server_exit: ServerExit, faults: Sequence[FaultWindow]) -> str:
-    """Say why a server was right to exit, as in "after disk-full-2 began"; "" if it was not."""
-    for fault in faults:
-        if _is_possible_cause(fault, server_exit):
-            return f"after {fault.id} began"
-    if server_exit.has_bad_disk:
-        return "after its disk had failed"
-    return "as the system declares" if server_exit.is_normal else ""
-
-
-def may_stay_down(node: str, faults: Sequence[FaultWindow], exits: Sequence[ServerExit] = ()) -> bool:
-    """Whether a fault has left this node in a state in which its server need not serve."""
-    own_exits = [server_exit for server_exit in exits if server_exit.node == node]
-    for server_exit in own_exits:
-        if server_exit.back_s is None and not server_exit.is_normal and find_excuse(server_exit, faults):
-            return True  # it was right to exit, and nobody started it again
-    for fault in faults:
-        damage = fault.facts.damage
-        if fault.facts.voids_promises:
-            return True
-        if node not in fault.nodes or damage == "none":
-            continue
-        if damage == "permanent" or fault.stop_ns is None:
-            return True
-        if damage == "until restarted" and not _was_restarted_after(fault, node, faults, own_exits):
-            return True
-    return False
-
-
-def _was_restarted_after(
-    damaging: FaultWindow, node: str, faults: Sequence[FaultWindow], own_exits: Sequence[ServerExit]
-) -> bool:
-    """Whether a node's server was started once the lifting of a fault had begun."""
-    starts_ns = [server_exit.back_s * 1e9 for server_exit in own_exits if server_exit.back_s is not None]
-    starts_ns += [fault.lifting_ns for fault in faults if fault.facts.effect == "kills" and node in fault.nodes]
-    starts_ns += [fault.start_ns for fault in faults if fault.facts.effect == "restarts" and node in fault.nodes]
-    return any(start_ns >= damaging.lifting_ns for start_ns in starts_ns)
 
 
 def may_be_slow(node: str, servers: Servers) -> bool:
@@ -252,23 +224,6 @@ def describe_exit_status(server_exit: ServerExit) -> str:
         when += f", {server_exit.noticed_s - server_exit.started_s:.1f} s after it was started again"
     program = describe_program(server_exit.program)
     return f"{server_exit.node}: {program} exited with {status} {when}."
-
-
-def _is_possible_cause(fault: FaultWindow, server_exit: ServerExit) -> bool:
-    if server_exit.noticed_s < fault.start_ns / 1e9:
-        return False
-    if fault.facts.voids_promises:
-        return True
-    damage = fault.facts.damage
-    if damage == "none" or server_exit.node not in fault.nodes:
-        return False
-    if damage == "permanent" or fault.stop_ns is None:
-        return True
-    has_lasting_damage = damage == "until restarted" and not fault.is_unmet
-    if not has_lasting_damage and server_exit.noticed_s > fault.stop_ns / 1e9 + GRACE_S:
-        return False
-    # A server that is started on a repaired disk has not met the fault. One that joins a cluster again is still in it.
-    return damage == "while recovering" or server_exit.started_s < fault.lifting_ns / 1e9
 
 
 def _describe_absence(node: str, state: str, servers: Servers, faults: Sequence[FaultWindow]) -> str:

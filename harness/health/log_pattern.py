@@ -214,6 +214,8 @@ class LogPattern:
             key=node,
             rule=LOG_PATTERN,
             signature=make_signature(text),
+            # What a sanitizer reports was in the program before the run began.
+            proven_ns=-1 if DETECTOR_REPORT.search(line) else None,
             certificate={"file": str(relative), "line": number, "pattern": self.pattern, "healthy": self.healthy},
         )
 

@@ -20,14 +20,14 @@ from splitbrain.base.words import format_count, join_words
 from splitbrain.checkers.core.examples import EXAMPLES_MAX
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
-from splitbrain.harness.health.exits import may_stay_down
+from splitbrain.harness.health.exemptions import may_stay_down, to_ns
 from splitbrain.history import History
 from splitbrain.history.audits import Audit, Difference
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import Servers
-from splitbrain.verdicts.guarantees import CONVERGENCE, EVENTUAL
+from splitbrain.verdicts.guarantees import CONVERGENCE
 from splitbrain.verdicts.result import Gap
-from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict, withdraw_answer
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 DIVERGED: Final = AnomalyKind(
     name="replicas-differ",
@@ -63,7 +63,7 @@ def check_replicas(servers: Servers, faults: Sequence[FaultWindow]) -> Verdict |
                 for node in stuck
             ]
             summary = f"{join_words(stuck)} did not catch up."
-            return _build_verdict(summary, anomalies, {"anomalies": len(anomalies)})
+            return _build_verdict(audit, summary, anomalies, {"anomalies": len(anomalies)})
     return None
 
 
@@ -73,10 +73,18 @@ def find_gaps(servers: Servers, faults: Sequence[FaultWindow]) -> Iterator[Gap]:
     if audit is None or servers.recovery is None or check_replicas(servers, faults) is not None:
         return
     if audit.silent:
-        yield Gap(f"{join_words(audit.silent)} did not answer the final audit of the replicas.", is_tolerated=True)
+        yield Gap(
+            f"{join_words(audit.silent)} did not answer the final audit of the replicas.",
+            is_tolerated=True,
+            rule="silent_replicas",
+        )
     if audit.state == "agreed":
         if audit.unread:
-            yield Gap(f"The time was too short to compare {audit.unread:,} keys on all replicas.", is_tolerated=True)
+            yield Gap(
+                f"The time was too short to compare {audit.unread:,} keys on all replicas.",
+                is_tolerated=True,
+                rule="unread_keys",
+            )
         return
     advice = f"If replicas need longer, raise {servers.recovery.flag}. If they may differ, add --converges false."
     lagging = _list_unexcused(audit, servers, faults)
@@ -100,36 +108,18 @@ def describe_agreement(servers: Servers) -> str:
     return f"{sentence}."
 
 
-def reconsider_losses(verdict: Verdict, history: History, servers: Servers) -> Verdict:
-    """Withdraw the claim that writes are gone, if the replicas differ on all their keys, and one shows such a write.
-
-    The final reads may all have reached one replica that lacks them. That is the audit's finding, not a loss.
-    """
+def list_disputed_keys(losses: Sequence[Anomaly], history: History, servers: Servers) -> list[str | None]:
+    """List the keys on which the replicas differ at the end, if some replica shows one of these lost writes."""
     audit = _get_final(servers)
-    lost_kinds = {kind.name for kind in verdict.kinds if kind.is_lost_write}
-    if audit is None or verdict.answer != "invalid" or not verdict.anomalies:
-        return verdict
-    differing = {difference.key: difference for difference in audit.differences}
-    if not all(anomaly.name in lost_kinds and anomaly.key in differing for anomaly in verdict.anomalies):
-        return verdict
-    if not any(_is_held(anomaly, differing[anomaly.key], history) for anomaly in verdict.anomalies):
-        return verdict
-    withdrawn = withdraw_answer(verdict, "the final reads lack writes that another replica still has.")
-    return replace(withdrawn, summary="Not every replica has every write.", anomalies=(), certificate={}, counts={})
+    differences = () if audit is None else audit.differences
+    is_held = any(loss.key == each.key and _is_held(loss, each, history) for loss in losses for each in differences)
+    return [difference.key for difference in differences] if is_held else []
 
 
-def reconsider_lag(verdict: Verdict, servers: Servers, faults: Sequence[FaultWindow]) -> Verdict:
-    """Withdraw the claim that nodes never converge, if the final reads began while replicas may only have been slow."""
+def may_be_lagging(servers: Servers, faults: Sequence[FaultWindow]) -> bool:
+    """Whether the replicas differed at the end, but not for long enough to be a violation."""
     audit = _get_final(servers)
-    if audit is None or audit.state == "agreed" or servers.recovery is None:
-        return verdict
-    if verdict.answer != "invalid" or EVENTUAL not in verdict.guarantees or check_replicas(servers, faults) is not None:
-        return verdict
-    lag_kinds = {kind.name for kind in verdict.kinds if kind.cause == "stale read"}
-    if not all(anomaly.name in lag_kinds for anomaly in verdict.anomalies):
-        return verdict
-    withdrawn = withdraw_answer(verdict, f"the replicas may need longer to converge: raise {servers.recovery.flag}.")
-    return replace(withdrawn, summary="The replicas had not converged yet.", anomalies=(), certificate={}, counts={})
+    return audit is not None and audit.state != "agreed" and check_replicas(servers, faults) is None
 
 
 def _is_held(loss: Anomaly, difference: Difference, history: History) -> bool:
@@ -186,11 +176,12 @@ def _report_divergence(audit: Audit, final: Audit | None, history: str) -> Verdi
             sentence += f" In the end they differed on {format_count(len(by_key), 'key')}: {_describe(by_key[0])}."
         sentences = [(None, sentence)]
     anomalies = [Anomaly(name=DIVERGED.name, guarantee=CONVERGENCE, sentence=text, key=key) for key, text in sentences]
-    return _build_verdict(summary, anomalies, {"anomalies": audit.differing, "differences": audit.differing})
+    return _build_verdict(audit, summary, anomalies, {"anomalies": audit.differing, "differences": audit.differing})
 
 
-def _build_verdict(summary: str, anomalies: Sequence[Anomaly], counts: dict[str, int]) -> Verdict:
-    verdict = Verdict(checker=INFO.name, answer="invalid", summary=summary, anomalies=tuple(anomalies), counts=counts)
+def _build_verdict(audit: Audit, summary: str, anomalies: Sequence[Anomaly], counts: dict[str, int]) -> Verdict:
+    proven = tuple(replace(anomaly, proven_ns=to_ns(audit.ended_s)) for anomaly in anomalies)
+    verdict = Verdict(checker=INFO.name, answer="invalid", summary=summary, anomalies=proven, counts=counts)
     return with_facts(verdict, INFO)
 
 

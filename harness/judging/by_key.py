@@ -121,7 +121,7 @@ class Divided:
     """Runs `checker` and its verifier on the parts of a history that is in memory.
 
     Attributes:
-        extent: How many certificates to verify; see `verify_certificates`.
+        extent: How many certificates to verify; see `verify_verdicts`.
     """
 
     checker: Keyed
@@ -158,7 +158,7 @@ def check_parts(
 
     Args:
         budget: The time for all parts together, and the memory for each of them.
-        verify: How many certificates of each part to verify; see `verify_certificates`.
+        verify: How many certificates of each part to verify; see `verify_verdicts`.
         keeps_certificates: Whether valid verdicts keep their certificates, which are as long as the history.
     """
     task = _PartTask(checker=checker, verify=verify, keeps_certificate=keeps_certificates, mebibytes=budget.mebibytes)

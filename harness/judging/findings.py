@@ -1,9 +1,8 @@
-"""Decides for each kind of anomaly in a result whether it is a bug, and stores that in `Result.findings`."""
+"""Applies the exemptions to the anomalies of a run, and says for each kind whether it is a bug."""
 
 from __future__ import annotations
 
-import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -14,126 +13,96 @@ from splitbrain.base.errors import PlanError
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.checkers.core.symptoms import with_symptoms
+from splitbrain.harness.health.exemptions import Exemption, pick_exemption
 from splitbrain.harness.health.missing_data import LOST_DATA
-from splitbrain.harness.judging.run_facts import RunFacts
+from splitbrain.harness.judging.exemptions import CheckedRun
 from splitbrain.harness.judging.suites import create_checkers
-from splitbrain.harness.judging.voided import find_end, set_aside_voided
-from splitbrain.harness.judging.without_reads import CONFLICTING_UPDATES, find_hidden_violations
+from splitbrain.harness.judging.without_reads import CONFLICTING_UPDATES
 from splitbrain.history import History
-from splitbrain.promises.explain import RunPromises
+from splitbrain.promises.explain import Explanation, RunPromises
 from splitbrain.verdicts.anomalies import (
     count_findings,
     count_symptoms,
-    list_anomalies,
     list_symptoms,
+    number_anomalies,
     rank_by_promise,
 )
 from splitbrain.verdicts.guarantees import TRANSACTIONS
 from splitbrain.verdicts.result import Finding, Result
-from splitbrain.verdicts.verdict import AnomalyKind, Verdict, answers_by_guarantee
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict, answers_by_guarantee
 
 SYMPTOMS_S: Final = 10.0
 """The time for finding the symptoms of a result that was stored without them."""
-EARLY: Final = "the first of these reads had ended before any fault that allows the later ones"
+EARLY: Final = "it was proven before any fault that allows it"
 
 
-def with_findings(result: Result, promises: RunPromises | None = None) -> Result:
-    """Return the result with its findings. Without `promises`, they don't say whether they are bugs."""
-    findings = count_findings(result)
-    symptoms = count_symptoms(result, findings)
-    if promises is not None:
-        # A fault without evidence may have struck all the same.
-        faults = promises.match_faults({fault.kind: fault.facts for fault in result.faults})
-        findings = [_explain(finding, promises, faults) for finding in findings]
-        symptoms = [_explain(symptom, promises, faults) for symptom in symptoms]
-    # An anomaly that the settings allow must not hide a bug.
-    findings.sort(key=rank_by_promise)
-    return replace(result, findings=tuple(findings), symptoms=tuple(symptoms))
+def list_findings(run: CheckedRun) -> list[Finding]:
+    """Return a finding for each kind of anomaly. Bugs come first, so that nothing exempted hides one."""
+    counting = count_findings(run.verdicts, lambda anomaly: not run.list_covering(anomaly))
+    names = {finding.kind.name for finding in counting}
+    exempted = count_findings(run.verdicts, lambda anomaly: anomaly.name not in names)
+    findings = [_explain_counting(run, finding) for finding in counting]
+    for finding in exempted:
+        exemption = _find_exemption(run, [anomaly for anomaly in run.anomalies if anomaly.name == finding.kind.name])
+        findings.append(_with_exemption(_with_explanation(finding, run.explain(finding)), exemption))
+    return sorted(findings, key=rank_by_promise)
 
 
-def with_run_findings(
-    result: Result, history: History, checkers: Sequence[Checker], budget: Budget, run: RunFacts
-) -> Result:
-    """Like `with_findings`, for a run. If the system promises nothing of what it broke, the headline says so.
-
-    Allowed stale reads can hide a real bug. So in that case the history is first judged again without them.
-
-    Args:
-        result: It must be complete otherwise, with its certificates verified.
-        checkers, budget: Those that gave the result.
-    """
-    promises = run.promises
-    result = with_findings(result, promises)
-    if result.outcome != "violation":
-        return result
-    if promises is not None:
-        result = _reconsider_early_reads(result, history, promises)
-    if promises is not None and not _has_bug(result):
-        hidden = find_hidden_violations(history, checkers, budget, compares_by_reading=run.compares_by_reading)
-        extended = with_findings(replace(result, verdicts=(*result.verdicts, *hidden)), promises)
-        if _has_bug(extended):
-            result = extended
-        else:
-            sentences = [result.headline, *_describe_unpromised(result, promises)]
-            result = replace(result, headline=" ".join(sentences))
-    return set_aside_voided(result, history, run)
+def explain_symptoms(run: CheckedRun, findings: Sequence[Finding]) -> list[Finding]:
+    """Describe each symptom as a finding. It is exempted if the anomalies that it goes with are."""
+    explained = []
+    pairs = zip(list_symptoms(run.verdicts), count_symptoms(run.verdicts, findings), strict=True)
+    for (verdict, symptom), finding in pairs:
+        anomalies = [each.anomaly for each in number_anomalies([verdict]) if symptom.anomaly in ("", each.anomaly.name)]
+        explained.append(
+            _with_exemption(_with_explanation(finding, run.explain(finding)), _find_exemption(run, anomalies))
+        )
+    return explained
 
 
-def _explain(finding: Finding, promises: RunPromises, faults: frozenset[str]) -> Finding:
-    explanation = promises.explain_anomaly(faults, finding.kind, finding.guarantees)
-    if explanation is None:
+def breaks_guarantee(run: CheckedRun) -> bool:
+    """Whether the system's table of guarantees rules out one of the anomalies, even under all the run's faults."""
+    explanations = map(run.explain, count_findings(run.verdicts))
+    return any(explanation is not None and explanation.promised for explanation in explanations)
+
+
+def describe_unpromised(run: CheckedRun, findings: Sequence[Finding]) -> list[str]:
+    """Return a sentence for each broken guarantee that is not promised, unless one of the findings is a bug."""
+    if run.promises is None or any(finding.promised for finding in findings):
+        return []
+    faults = run.promises.match_faults({fault.kind: fault.facts for fault in run.faults})
+    level = run.plan.level or TRANSACTIONS
+    broken = [level if name == TRANSACTIONS else name for name in _list_broken_guarantees(run.verdicts)]
+    return [sentence for name in broken if (sentence := run.promises.describe_unpromised(faults, name))]
+
+
+def _explain_counting(run: CheckedRun, finding: Finding) -> Finding:
+    """Explain a finding by the faults that had begun when the first of its anomalies was proven."""
+    proven_ns = min(run.find_proven_ns(anomaly) for anomaly in run.anomalies if anomaly.name == finding.kind.name)
+    finding = _with_explanation(finding, run.explain(finding, proven_ns))
+    in_the_end = run.explain(finding)
+    is_early = finding.promised and in_the_end is not None and not in_the_end.promised
+    return replace(finding, reason=EARLY) if is_early else finding
+
+
+def _find_exemption(run: CheckedRun, anomalies: Sequence[Anomaly]) -> Exemption | None:
+    """Return the exemption that speaks for some anomalies: an unclear one if any needs it. None if one counts."""
+    picked = [exemption for anomaly in anomalies if (exemption := pick_exemption(run.list_covering(anomaly)))]
+    if len(picked) < len(anomalies):
+        return None
+    return max(picked, key=lambda exemption: exemption.effect == "unclear", default=None)
+
+
+def _with_explanation(finding: Finding, explanation: Explanation | None) -> Finding:
+    return finding if explanation is None else replace(finding, **explanation._asdict())
+
+
+def _with_exemption(finding: Finding, exemption: Exemption | None) -> Finding:
+    if exemption is None:
         return finding
-    return replace(
-        finding,
-        promised=explanation.promised,
-        reason=explanation.reason,
-        option=explanation.option,
-        remedy=explanation.remedy,
-    )
-
-
-def _reconsider_early_reads(result: Result, history: History, promises: RunPromises) -> Result:
-    """Mark stale reads as a bug if one had ended before the first fault that would allow it.
-
-    Other anomalies can rest on later operations than those that they name, so a fault excuses them at any time.
-    """
-    facts = {fault.kind: fault.facts for fault in result.faults}
-    faults_before: dict[str, frozenset[str]] = {}  # by the name of a finding that is a bug after all
-    for finding in result.findings:
-        if finding.promised is not False or finding.kind.witness != "missed change":
-            continue
-        anomalies = [each.anomaly for each in list_anomalies(result) if each.anomaly.name == finding.kind.name]
-        first_end = min((find_end(anomaly, history) for anomaly in anomalies), default=math.inf)
-        begun = {op.f.removeprefix("start-") for op in history.fault_events if op.index < first_end}
-        faults = promises.match_faults({kind: facts[kind] for kind in facts if kind in begun})
-        if first_end < math.inf and _explain(finding, promises, faults).promised:
-            faults_before[finding.kind.name] = faults
-
-    def reconsider(finding: Finding, name: str) -> Finding:
-        if name not in faults_before:
-            return finding
-        explained = _explain(finding, promises, faults_before[name])
-        return replace(explained, reason=EARLY) if explained.promised else explained
-
-    findings = sorted((reconsider(finding, finding.kind.name) for finding in result.findings), key=rank_by_promise)
-    pairs = zip(list_symptoms(result), result.symptoms, strict=True)
-    symptoms = [reconsider(finding, symptom.anomaly) for (_, symptom), finding in pairs]
-    return replace(result, findings=tuple(findings), symptoms=tuple(symptoms))
-
-
-def _has_bug(result: Result) -> bool:
-    return any(finding.promised for finding in result.findings)
-
-
-def _describe_unpromised(result: Result, promises: RunPromises) -> Iterator[str]:
-    """Yield a sentence for each broken guarantee that is not promised."""
-    faults = promises.match_faults({fault.kind: fault.facts for fault in result.faults})
-    for guarantee in _list_broken_guarantees(result.verdicts):
-        if guarantee == TRANSACTIONS:
-            guarantee = result.plan.get("level") or TRANSACTIONS
-        sentence = promises.describe_unpromised(faults, guarantee)
-        if sentence:
-            yield sentence
+    if exemption.effect == "unclear":
+        return replace(finding, promised=False, is_unclear=True, reason=exemption.reason, option="", remedy="")
+    return replace(finding, promised=False, reason=exemption.reason)
 
 
 def _list_broken_guarantees(verdicts: Sequence[Verdict]) -> list[str]:
@@ -160,7 +129,16 @@ def with_missing_findings(result: Result, promises: RunPromises | None, history:
         checkers = _create_installed_checkers()
         budget = Budget(SYMPTOMS_S)
         verdicts = [with_symptoms(history, verdict, checkers.get(verdict.checker), budget) for verdict in verdicts]
-    return with_findings(replace(result, verdicts=tuple(verdicts)), promises)
+
+    def explain(finding: Finding) -> Finding:
+        if promises is None:
+            return finding
+        faults = promises.match_faults({fault.kind: fault.facts for fault in result.faults})
+        return _with_explanation(finding, promises.explain_anomaly(faults, finding.kind, finding.guarantees))
+
+    findings = tuple(sorted(map(explain, count_findings(verdicts)), key=rank_by_promise))
+    symptoms = tuple(map(explain, count_symptoms(verdicts, findings)))
+    return replace(result, verdicts=tuple(verdicts), findings=findings, symptoms=symptoms)
 
 
 def list_installed_kinds() -> list[AnomalyKind]:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 import numpy as np
@@ -33,7 +33,6 @@ from splitbrain.harness.judging.by_key import (
     was_judged,
 )
 from splitbrain.harness.judging.choosing import choose_unwrapped_checkers
-from splitbrain.harness.judging.findings import with_findings
 from splitbrain.harness.judging.loading import read_within
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.history import History
@@ -46,6 +45,9 @@ from splitbrain.history.parts import PART_MEMORY_PER_BYTE, Parts, estimate_mebib
 from splitbrain.history.reader import find_history_file, find_run_folder
 from splitbrain.verdicts.result import Counts, Result
 from splitbrain.verdicts.verdict import Verdict
+
+if TYPE_CHECKING:
+    from splitbrain.harness.judging.run_facts import Failure
 
 PART_BYTES: Final = 4 << 20
 """The usual size of a part. Larger ones save no time."""
@@ -70,13 +72,19 @@ class _Tally(NamedTuple):
 
 
 def judge_long_file(
-    options: CheckOptions, budget: Budget, checkers: Sequence[Checker] = (), *, is_run: bool = False
+    options: CheckOptions,
+    budget: Budget,
+    checkers: Sequence[Checker] = (),
+    *,
+    is_run: bool = False,
+    failure: Failure | None = None,
 ) -> tuple[History | None, Result]:
     """Judge the history at `options.path`, one group of keys at a time.
 
     Args:
         checkers: Those of a run's plan; by default, those that the options choose.
         is_run: Whether it is one of our runs. That is valid only with evidence from its whole history.
+        failure: How that run failed, if it did.
 
     Returns:
         The operations on the broken keys for the report, or None if there are none; and the result.
@@ -99,7 +107,7 @@ def judge_long_file(
             raise NeedsWholeFileError(f"none of its checkers ({names}) judges each key by itself")
         with Parts(reader.header, _count_parts(options.history_bytes, options.memory)) as parts:
             tally = read_within(budget, path, _divide, reader, parts, budget)
-            return _judge_parts(reader, parts, tally, checkers, options, budget, is_run=is_run)
+            return _judge_parts(reader, parts, tally, checkers, options, budget, is_run=is_run, failure=failure)
     except NeedsWholeFileError as error:
         reason = f"It {_describe_need(options)} It cannot be divided by key, because {error}."
         return None, outcome.build_unjudged_result(options.path.name, reason)
@@ -147,6 +155,7 @@ def _judge_parts(
     budget: Budget,
     *,
     is_run: bool,
+    failure: Failure | None,
 ) -> tuple[History | None, Result]:
     # "quick" spares a short check a long wait. This check is long anyway, and its certificates are not kept.
     verify = "none" if options.verify == "none" else "all"
@@ -171,15 +180,12 @@ def _judge_parts(
 
     was_all_judged = all(was_judged(result.verdict) for result in part_results)
     why_untested = _explain_untested(parts, {f for f, _ in tally.events}) if was_all_judged else ""
-    decision = outcome.decide_outcome(verdicts, why_untested)
     only_faults = History(parts.header, parts.fault_events, reader.truncated, notes=reader.other_fields.notes)
     faults = _merge_faults(assess_faults(only_faults), part_results)
-    result = msgspec.structs.replace(
-        outcome.build_result(only_faults, verdicts, decision, options.path.name, faults),
-        counts=_count_outcomes(tally),
-        duration_ns=tally.last_ns,
+    result = outcome.sum_up_history(
+        only_faults, verdicts, faults, title=options.path.name, why_untested=why_untested, failure=failure
     )
-    return excerpt, with_findings(result)
+    return excerpt, msgspec.structs.replace(result, counts=_count_outcomes(tally), duration_ns=tally.last_ns)
 
 
 def _count_outcomes(tally: _Tally) -> Counts:

@@ -1,8 +1,10 @@
 """Combines the verdicts of the checkers into one outcome, and builds the result with its headline.
 
-The first of these that applies is the outcome:
+`decide` is the only place that makes an outcome from verdicts. The first of these that applies is the outcome:
 
-    violation      a checker found one; that counts even if little else worked
+    harness        splitbrain itself failed, so the history may be wrong
+    violation      a checker found one, and no exemption makes it unclear; that counts even if little else worked
+    infrastructure the environment failed
     untested       the run proves nothing, such as when no fault took effect (see `evidence` and `coverage`)
     inconclusive   a checker could not decide, usually because its budget ran out
     valid          at least one guarantee was checked, and all held
@@ -11,9 +13,9 @@ The first of these that applies is the outcome:
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 import numpy as np
@@ -31,10 +33,22 @@ from splitbrain.history.faults import FaultWindow
 from splitbrain.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED
 from splitbrain.history.operations import FAIL, INFO, OK, Operations
 from splitbrain.plan import Plan
-from splitbrain.verdicts.anomalies import count_anomalies
+from splitbrain.verdicts.anomalies import count_anomalies, count_findings, count_symptoms
 from splitbrain.verdicts.fault_facts import name_fault
-from splitbrain.verdicts.result import Claim, Counts, ErrorCount, FaultEvidence, FaultHits, Result
-from splitbrain.verdicts.verdict import MISSED_WRITES, Outcome, Verdict, flatten_verdicts
+from splitbrain.verdicts.result import (
+    Claim,
+    Counts,
+    ErrorCount,
+    ExplainedOutcome,
+    FaultEvidence,
+    FaultHits,
+    Finding,
+    Result,
+)
+from splitbrain.verdicts.verdict import FAILED, MISSED_WRITES, Outcome, Verdict, flatten_verdicts
+
+if TYPE_CHECKING:
+    from splitbrain.harness.judging.run_facts import Failure
 
 _EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
 _GUARANTEES_IN_WORDS: Final = {
@@ -46,16 +60,22 @@ _GUARANTEES_IN_WORDS: Final = {
     "sequential": "sequential consistency",
 }
 """How a headline names these guarantees. In the names of all others, hyphens become spaces."""
+REFUTED: Final = (
+    "A checker's proof failed verification. This is a bug in splitbrain: please report it and attach the history."
+)
+PROVES_NOTHING: Final = "This run proves nothing"
 KINDS_NAMED_MAX: Final = 4
 """The most kinds of faults that a headline names."""
 
 
 class Decision(NamedTuple):
-    """An outcome, with its headline as a clause without a full stop."""
+    """An outcome, with its headline as a clause without a full stop. The other fields are those of a `Result`."""
 
     outcome: Outcome
     clause: str
     reason: str = ""
+    without_expected: ExplainedOutcome | None = None
+    failure: ExplainedOutcome | None = None
 
 
 def build_failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) -> Result:
@@ -69,6 +89,7 @@ def build_failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) 
         reason=reason,
         plan=msgspec.to_builtins(plan.masked()),
         repeat=repeat,
+        failure=ExplainedOutcome(outcome, reason) if outcome in FAILED else None,
     )
 
 
@@ -107,30 +128,66 @@ def sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], run: Re
     return Verdict(checker=name, answer="valid", summary=summary, counts=counts, role="coverage")
 
 
-def decide_outcome(verdicts: Sequence[Verdict], why_untested: str = "", untested: Collection[str] = ()) -> Decision:
-    """Combine the verdicts.
+def decide(
+    verdicts: Sequence[Verdict],
+    findings: Sequence[Finding],
+    failure: Failure | None = None,
+    *,
+    why_untested: str = "",
+    untested: Collection[str] = (),
+) -> Decision:
+    """Make the outcome, and the outcome without expected anomalies.
 
     Args:
+        findings: Those of the verdicts, with the exemptions applied.
+        failure: How the run itself failed, if it did.
         why_untested: Why a history without claims proves nothing, or "".
         untested: Guarantees that lack evidence. The headline does not name them beside those that have it.
     """
+    failed = None if failure is None else ExplainedOutcome(failure.outcome, escape_unencodable(failure.reason))
     invalid = [verdict for verdict in verdicts if verdict.answer == "invalid"]
-    if invalid:
-        return Decision(outcome="violation", clause=_describe_broken_guarantees(invalid))
+    are_all_exempted = bool(findings) and all(finding.promised is False for finding in findings)
+    unclear = [finding for finding in findings if finding.is_unclear]
+    is_violation = bool(invalid) and not (are_all_exempted and unclear)
 
+    if failed is not None and not (is_violation and failed.outcome == "infrastructure"):
+        clause = "The run failed" if failed.outcome in FAILED else PROVES_NOTHING
+        return Decision(failed.outcome, clause, failed.reason, failure=failed)
+    rest = _decide_without_anomalies(verdicts, findings, why_untested, untested)
+    if not is_violation:
+        return rest
+    return Decision(
+        outcome="violation",
+        clause=_describe_broken_guarantees(invalid, unclear={finding.kind.name for finding in unclear}),
+        reason="" if failed is None else failed.reason,
+        without_expected=(failed or ExplainedOutcome(rest.outcome, rest.reason)) if are_all_exempted else None,
+        failure=failed,
+    )
+
+
+def _decide_without_anomalies(
+    verdicts: Sequence[Verdict], findings: Sequence[Finding], why_untested: str, untested: Collection[str]
+) -> Decision:
+    """Decide as if no anomaly counted."""
+    if any(verdict.is_refuted for verdict in verdicts):
+        return Decision(outcome="inconclusive", clause=REFUTED.removesuffix("."), reason=REFUTED)
+
+    reasons = [f"{finding.headline}, but {finding.reason}." for finding in findings if finding.is_unclear][:1]
     for verdict in verdicts:
         if verdict.role == "coverage" and verdict.answer == "unknown":
-            reason = verdict.reason or verdict.summary
-            return Decision(outcome="untested", clause="This run proves nothing", reason=reason)
+            reasons.append(verdict.reason or verdict.summary)
+    if reasons:
+        return Decision(outcome="untested", clause=PROVES_NOTHING, reason=" ".join(reasons))
     if why_untested:
         return Decision(outcome="untested", clause="This history proves nothing", reason=why_untested)
 
-    inconclusive = [verdict for verdict in verdicts if verdict.answer == "unknown" and verdict.role != "advisory"]
-    if inconclusive:
-        names = _format_guarantees([verdict.checker for verdict in inconclusive])
-        reason = " ".join(f"{verdict.checker}: {verdict.reason or verdict.summary}" for verdict in inconclusive)
+    if doubts := list(_list_doubts(verdicts, findings)):
+        names = _format_guarantees([checker for checker, _ in doubts])
+        reason = " ".join(f"{checker}: {doubt}" for checker, doubt in doubts)
         return Decision(outcome="inconclusive", clause=f"{names} could not be decided", reason=reason)
 
+    if findings:
+        return Decision(outcome="valid", clause="What is guaranteed held")
     confirmed = [name for verdict in verdicts for name in _list_confirmed_guarantees(verdict)]
     if not confirmed:
         reason = "The checkers that ran only measure."
@@ -139,30 +196,15 @@ def decide_outcome(verdicts: Sequence[Verdict], why_untested: str = "", untested
     return Decision(outcome="valid", clause=f"{_format_guarantees(tested or confirmed)} held")
 
 
-def decide_rest(result: Result) -> Decision:
-    """Decide a result again with its anomalies set aside, if they are all allowed. Any other keeps its outcome."""
-    if result.outcome != "violation" or not are_all_allowed(result):
-        return Decision(outcome=result.outcome, clause=result.headline.removesuffix("."), reason=result.reason)
-    if result.reason:  # see `judge.with_failure`
-        return Decision(outcome="infrastructure", clause="The run failed", reason=result.reason)
-    may_be_stale = any(finding.kind.cause == "stale read" for finding in result.findings)
-    rest = []
-    for verdict in result.verdicts:
-        if verdict.answer == "unknown" and verdict.counts.get(MISSED_WRITES) and may_be_stale:
-            continue  # its only doubt is a read that missed a write, which is allowed
-        if verdict.answer != "invalid":
-            rest.append(verdict)
-        elif count_anomalies(verdict):
-            rest.append(Verdict(verdict.checker, "valid", guarantees={"what is promised": "valid"}))
-        else:  # nothing says that this violation is allowed
-            reason = f"it reports a violation without an anomaly: {verdict.summary}"
-            rest.append(Verdict(verdict.checker, "unknown", reason=reason))
-    return decide_outcome(rest)
-
-
-def are_all_allowed(result: Result) -> bool:
-    """Whether a result has findings, and the system is known to promise none of them."""
-    return bool(result.findings) and all(finding.promised is False for finding in result.findings)
+def _list_doubts(verdicts: Sequence[Verdict], expected: Sequence[Finding]) -> Iterator[tuple[str, str]]:
+    """Yield each checker that leaves the outcome open, with its reason."""
+    may_miss_writes = any(finding.kind.cause == "stale read" for finding in expected)
+    for verdict in verdicts:
+        is_explained = may_miss_writes and verdict.counts.get(MISSED_WRITES)
+        if verdict.answer == "unknown" and verdict.role != "advisory" and not is_explained:
+            yield verdict.checker, verdict.reason or verdict.summary
+        elif verdict.answer == "invalid" and not count_anomalies(verdict):  # no exemption can cover it
+            yield verdict.checker, f"it reports a violation without an anomaly: {verdict.summary}"
 
 
 def _list_confirmed_guarantees(verdict: Verdict, untested: Collection[str] = ()) -> list[str]:
@@ -173,6 +215,22 @@ def _list_confirmed_guarantees(verdict: Verdict, untested: Collection[str] = ())
 
 
 # ── the other fields of a result ─────────────────────────────────────────────────────────────────────────────────────
+
+
+def sum_up_history(
+    history: History,
+    verdicts: Sequence[Verdict],
+    faults: Sequence[FaultWindow],
+    *,
+    title: str,
+    why_untested: str,
+    failure: Failure | None = None,
+) -> Result:
+    """Build the result of a history by itself. Without a plan, it has no exemptions and no claims."""
+    findings = count_findings(verdicts)
+    decision = decide(verdicts, findings, failure, why_untested=why_untested)
+    result = build_result(history, verdicts, decision, title, faults)
+    return msgspec.structs.replace(result, findings=tuple(findings), symptoms=tuple(count_symptoms(verdicts, findings)))
 
 
 def build_result(
@@ -195,6 +253,8 @@ def build_result(
         counts=count_outcomes(history.operations),
         verdicts=tuple(verdicts),
         reason=decision.reason,
+        without_expected=decision.without_expected,
+        failure=decision.failure,
         duration_ns=_get_last_event_ns(history),
         faults=_list_fault_evidence(history, faults),
         coverage=_count_fault_hits(faults, planned_kinds),
@@ -279,9 +339,15 @@ def format_title(plan: Plan) -> str:
 
 
 def write_run_headline(
-    decision: Decision, faults: Sequence[FaultWindow], claims: Sequence[Claim], unchecked: Sequence[str]
+    decision: Decision,
+    faults: Sequence[FaultWindow],
+    claims: Sequence[Claim],
+    unchecked: Sequence[str],
+    unpromised: Sequence[str],
 ) -> str:
-    """State the outcome of a run, and then what the run did not test."""
+    """State the outcome of a run, and what it did not test. `unpromised` are the sentences on expected anomalies."""
+    if decision.failure is not None and decision.outcome != "violation":
+        return f"{decision.clause}."
     sentences = [_describe_outcome(decision, faults)]
     if decision.outcome == "valid":
         caveats = dict.fromkeys(gap.caveat for claim in claims for gap in claim.gaps if gap.caveat)
@@ -289,6 +355,10 @@ def write_run_headline(
     if unchecked:
         verb = "was" if len(unchecked) == 1 else "were"
         sentences.append(f"{_format_guarantees(unchecked)} {verb} not checked.")
+    if decision.failure is not None:
+        sentences.append("Then the run failed.")
+    if decision.outcome == "violation":
+        sentences += unpromised
     return " ".join(sentences)
 
 
@@ -310,11 +380,12 @@ def _describe_outcome(decision: Decision, faults: Sequence[FaultWindow]) -> str:
     return f"{decision.clause} under {join_words(named)}."
 
 
-def _describe_broken_guarantees(invalid: Sequence[Verdict]) -> str:
+def _describe_broken_guarantees(invalid: Sequence[Verdict], unclear: Collection[str]) -> str:
     names: list[str] = []
     for verdict in flatten_verdicts(invalid):
         for anomaly in verdict.anomalies:
-            names += anomaly.guarantee.split("+")  # session guarantees can be violated in combination: "a+b"
+            if anomaly.name not in unclear:
+                names += anomaly.guarantee.split("+")  # session guarantees can be violated in combination: "a+b"
     guarantees = list(dict.fromkeys(names))
     verb = "were" if len(guarantees) > 1 else "was"
     if not guarantees:

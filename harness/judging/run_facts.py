@@ -17,7 +17,7 @@ from splitbrain.history.servers import FILE as SERVERS_FILE
 from splitbrain.history.servers import Servers, excuse_kills, parse_servers
 from splitbrain.plan import Plan
 from splitbrain.promises.explain import RunPromises
-from splitbrain.verdicts.verdict import FAILED, Outcome
+from splitbrain.verdicts.verdict import Outcome
 
 if TYPE_CHECKING:
     from splitbrain.interfaces.system import System
@@ -83,14 +83,10 @@ def read_run_facts(run: Run, plan: Plan, system: System, history: History, failu
 def read_failure(run: Run) -> Failure | None:
     """Read from a stored run's verdict how the run failed; None if it did not fail, or has no verdict."""
     try:
-        result = run.result()
+        failure = run.result().failure
     except UsageError:
         return None
-    if result.outcome == "violation" and result.reason:  # see `judge.with_failure`
-        return Failure("infrastructure", result.reason)
-    if result.outcome in FAILED:
-        return Failure(result.outcome, result.reason)
-    return None
+    return None if failure is None else Failure(failure.outcome, failure.reason)
 
 
 def read_servers(run: Run, failure: Failure | None = None) -> Servers | None:

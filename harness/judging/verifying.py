@@ -10,7 +10,6 @@ import msgspec
 from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
 from splitbrain.checkers.core.recheck import SelfVerifying, can_finish, needs_process, recheck, skip_recheck
 from splitbrain.history import History
-from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import Verdict, withdraw_answer
 
 QUICK_S: Final = 1.0
@@ -19,14 +18,11 @@ OVERRUN: Final = 4
 """A verifier that confirms all or nothing may take this many times longer, so that its work is not thrown away."""
 OWN_PROCESS_MIN_S: Final = 10.0
 """The least time for a verifier in a process of its own. On a busy machine, its start alone exceeds QUICK_S."""
-REFUTED: Final = (
-    "A checker's proof failed verification. This is a bug in splitbrain: please report it and attach the history."
-)
 
 
-def verify_certificates(
-    history: History, result: Result, checkers: Sequence[Checker], budget: Budget, verify: str = "quick"
-) -> Result:
+def verify_verdicts(
+    history: History, verdicts: Sequence[Verdict], checkers: Sequence[Checker], budget: Budget, verify: str
+) -> list[Verdict]:
     """Verify the certificate of each verdict with its checker's independent verifier.
 
     If a certificate is wrong, its checker has a bug, and the verdict becomes unknown. If only a part could be verified,
@@ -35,20 +31,9 @@ def verify_certificates(
     Args:
         checkers: The checkers that gave the verdicts. A certificate whose checker is missing is not verified.
         budget: The time for everything, reading included.
-        verify: "quick" takes at most as long as everything before it, plus QUICK_S; but see OVERRUN. "all" takes as
-            long as the budget allows. "none" verifies nothing.
+        verify: "quick" takes at most as long as everything before it, plus QUICK_S; but see `_allot_s`. "all" takes
+            as long as the budget allows. "none" verifies nothing.
     """
-    verdicts = verify_verdicts(history, result.verdicts, checkers, budget, verify)
-    result = msgspec.structs.replace(result, verdicts=tuple(verdicts))
-    if any(verdict.is_refuted for verdict in verdicts) and all(verdict.answer != "invalid" for verdict in verdicts):
-        result = msgspec.structs.replace(result, outcome="inconclusive", headline=REFUTED, reason=REFUTED)
-    return result
-
-
-def verify_verdicts(
-    history: History, verdicts: Sequence[Verdict], checkers: Sequence[Checker], budget: Budget, verify: str
-) -> list[Verdict]:
-    """Verify each verdict, and withdraw the refuted ones. The arguments are as for `verify_certificates`."""
     checkers_by_name = {checker.info.name: checker for checker in checkers}
     limit_s = budget.limit_s(RECHECK_ENDS)
     allowed_s = limit_s
@@ -67,14 +52,22 @@ def verify_verdicts(
         if verify == "none":
             problem, not_rechecked = skip_recheck(verdict, checker, "--verify none was given")
         else:
-            seconds = allowed_s - spent_s
-            if checker is not None and checker.info.verifier_events_per_s and can_finish(history, checker, seconds):
-                seconds = min(OVERRUN * seconds, limit_s - spent_s)
-            if checker is not None and needs_process(history, checker):
-                seconds = min(max(seconds, OWN_PROCESS_MIN_S), limit_s - spent_s)
+            seconds = _allot_s(history, checker, allowed_s - spent_s, limit_s - spent_s)
             problem, not_rechecked = recheck(history, verdict, checker, seconds)
         if problem:
             verdict = withdraw_answer(verdict, f"its certificate was refuted: {problem}")
             verdict = msgspec.structs.replace(verdict, is_refuted=True)
         verified.append(msgspec.structs.replace(verdict, not_rechecked=not_rechecked))
     return verified
+
+
+def _allot_s(history: History, checker: Checker | None, usual_s: float, limit_s: float) -> float:
+    """Return the time for one verifier. It gets more than `usual_s` where that would be spent in vain."""
+    if checker is None:
+        return usual_s
+    seconds = usual_s
+    if checker.info.verifier_events_per_s and can_finish(history, checker, usual_s):
+        seconds *= OVERRUN
+    if needs_process(history, checker):
+        seconds = max(seconds, OWN_PROCESS_MIN_S)
+    return min(seconds, limit_s)

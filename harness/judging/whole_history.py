@@ -23,7 +23,7 @@ from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.loading import load_history, read_within
 from splitbrain.harness.judging.open_model import judge_by_any_model
 from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.judging.verifying import REFUTED
+from splitbrain.harness.judging.outcome import REFUTED
 from splitbrain.history import History
 from splitbrain.history.reader import find_run_folder
 from splitbrain.verdicts.result import Result

@@ -24,6 +24,9 @@ from splitbrain.history.operations import FAIL
 from splitbrain.verdicts.anomalies import find_kind
 from splitbrain.verdicts.verdict import AnomalyKind, Verdict
 
+UPDATES: Final = "updates"
+VALUES: Final = "values"
+"""The `Verdict.checker` of the two passes."""
 CONFLICTING_UPDATES: Final = AnomalyKind(
     name="conflicting-updates",
     headline="Updates contradict each other",
@@ -46,17 +49,17 @@ def find_hidden_violations(
         return []
     hidden = []
     updates = _remove_reads(history, compares_by_reading=compares_by_reading)
-    if verdict := _find_violation(updates, suitable, budget):
+    if verdict := find_violation(updates, suitable, budget):
         hidden.append(_label_as_updates(verdict))
     if unsourced := _find_unsourced_reads(history):
         with_unsourced = _remove_reads(history, compares_by_reading=compares_by_reading, kept=unsourced)
-        verdict = _find_violation(with_unsourced, suitable, budget)
+        verdict = find_violation(with_unsourced, suitable, budget)
         if verdict is not None and (verdict := _keep_corruptions(verdict)):
             hidden.append(verdict)
     return hidden
 
 
-def _find_violation(history: History, checkers: Sequence[Checker], budget: Budget) -> Verdict | None:
+def find_violation(history: History, checkers: Sequence[Checker], budget: Budget) -> Verdict | None:
     """Return the first violation that its verifier does not refute."""
     for checker in checkers:
         verdict = run_checker(history, checker, budget)
@@ -95,7 +98,7 @@ def _keep_corruptions(verdict: Verdict) -> Verdict | None:
     summary = "Some reads show a value that no change can have left."
     unlisted = {name: indices for name, indices in verdict.unlisted.items() if name in names}
     return msgspec.structs.replace(
-        verdict, checker="values", summary=summary, anomalies=anomalies, unlisted=unlisted, counts={}, certificate={}
+        verdict, checker=VALUES, summary=summary, anomalies=anomalies, unlisted=unlisted, counts={}, certificate={}
     )
 
 
@@ -130,7 +133,7 @@ def _label_as_updates(verdict: Verdict) -> Verdict:
 
     return msgspec.structs.replace(
         verdict,
-        checker="updates",
+        checker=UPDATES,
         summary=f"Without the reads: {verdict.summary}",
         anomalies=tuple(msgspec.structs.replace(anomaly, name=rename(anomaly.name)) for anomaly in verdict.anomalies),
         unlisted=group_by_name((rename(name), index) for name, index in list_unlisted(verdict)),

@@ -19,7 +19,6 @@ from splitbrain.base.system_files import short_name
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.record import DECIDED, Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.judging.outcome import decide_rest
 from splitbrain.harness.products.choices import forget_values
 from splitbrain.harness.publishing.stories import complete_result
 from splitbrain.harness.runs.resolve import find_system, select
@@ -127,7 +126,7 @@ def _explain_undecided(result: Result) -> str:
     for verdict in result.verdicts:
         if verdict.role == "coverage" and verdict.answer == "unknown":
             return verdict.reason or verdict.summary
-    rest = decide_rest(result)
+    rest = result.for_campaigns
     return "" if rest.outcome in DECIDED else rest.reason
 
 
@@ -226,9 +225,11 @@ def _find_default_options(plan: Plan) -> dict[str, Setting]:
 
 
 def _list_findings(result: Result) -> Iterator[RecordedAnomaly]:
-    """Yield each kind of anomaly, once for each of its signatures."""
+    """Yield each kind of anomaly, once for each of its signatures. Unclear ones are neither bugs nor expected."""
     anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
     for finding in merge_symptoms(complete_result(result)):
+        if finding.is_unclear:
+            continue
         name = finding.kind.name
         identities = dict.fromkeys(anomaly.identity for anomaly in anomalies if anomaly.name == name)
         for identity in identities or [name]:

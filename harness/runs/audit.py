@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.schedule.script import AUDITING
-from splitbrain.harness.health.exits import may_stay_down
+from splitbrain.harness.health.exemptions import may_stay_down
 from splitbrain.harness.runs.replicas import (
     BATCH_S,
     LEAD,

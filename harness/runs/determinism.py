@@ -9,9 +9,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from splitbrain.harness.environments.simulation.compare import compare
-from splitbrain.harness.judging.judge import with_failure
 from splitbrain.harness.judging.run_facts import Failure
-from splitbrain.harness.runs.execute import execute, scratch_folder
+from splitbrain.harness.runs.execute import execute, judge_remains, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.verdicts.verdict import FAILED
 
@@ -27,7 +26,7 @@ def run_again(first: FinishedRun) -> FinishedRun:
     if not difference:
         return first
     failure = Failure("harness", f"Two runs of the same plan differ. {difference}")
-    return replace(first, result=with_failure(first.result, failure))
+    return replace(first, result=judge_remains(first.test, first.run, failure).result)
 
 
 def _describe_difference(first: FinishedRun, second: FinishedRun) -> str:

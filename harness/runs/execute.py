@@ -140,9 +140,9 @@ def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record
         return execute(test, folder, observers, record=record, processor_limit_s=choose_limit_s(test.plan))
 
 
-def judge_remains(test: Test, run: Run, reason: str, observers: Sequence[Observer] = ()) -> FinishedRun:
-    """Judge the history of a run whose process died for this reason. A violation stands; otherwise the run failed."""
-    failure = Failure("infrastructure", redaction.redact(reason))
+def judge_remains(test: Test, run: Run, failure: Failure, observers: Sequence[Observer] = ()) -> FinishedRun:
+    """Judge the history of a run whose failure became known only afterwards, as when its process died."""
+    failure = failure._replace(reason=redaction.redact(failure.reason))
     return _judge(test, run, failure, observers)
 
 

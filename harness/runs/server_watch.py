@@ -17,7 +17,7 @@ import msgspec
 from splitbrain.base import redaction
 from splitbrain.base.errors import InfrastructureError, SetupError, StoreError
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.health.exits import find_excuse, may_stay_down
+from splitbrain.harness.health.exemptions import find_excuse, may_stay_down
 from splitbrain.harness.health.refusals import may_end_writes
 from splitbrain.harness.runs.refused_writes import FurtherWrites, wait_for_a_write
 from splitbrain.history.answers import MALFORMED
@@ -217,7 +217,7 @@ class ServerWatch:
             last_lines=self._last_lines,
             restarting=tuple(node for node in self._last_lines if self._keeps_exiting(node)),
             recovery=self._system.lifecycle.recovery,
-            overruns=(*self._cluster.list_slow_stops(), *self._overruns),
+            overruns=(*self._list_slow_stops(), *self._overruns),
             late=tuple(sorted(self._late)),
             stalled=self._stalled,
             wrote_again=self._further_writes.wrote_again,
@@ -244,6 +244,10 @@ class ServerWatch:
         exits = [server_exit for server_exit in all_exits if server_exit.noticed_s >= self._history_began_s]
         exits.sort(key=lambda server_exit: server_exit.noticed_s)
         return tuple(self._with_history_times(server_exit) for server_exit in exits)
+
+    def _list_slow_stops(self) -> list[Overrun]:
+        stops = self._cluster.list_slow_stops()
+        return [msgspec.structs.replace(stop, at_s=round(stop.at_s - self._history_began_s, 9)) for stop in stops]
 
     def _list_exits_of(self, node: str) -> list[ServerExit]:
         return [server_exit for server_exit in self._cluster.list_exits() or () if server_exit.node == node]

@@ -43,7 +43,7 @@ def choose_anomalies(result: Result, name: str | None = None) -> WantedAnomalies
     if not anomalies:
         raise UsageError(f"Nothing to shrink: the run is {result.outcome}, and shows no anomaly.")
     if name is None:
-        findings = result.findings or count_findings(result)  # older versions stored none
+        findings = result.findings or count_findings(result.verdicts)  # older versions stored none
         name = findings[0].kind.name
     wanted = frozenset((anomaly.guarantee, anomaly.name) for anomaly in anomalies if anomaly.name == name)
     if not wanted:

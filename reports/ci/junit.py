@@ -43,7 +43,7 @@ from splitbrain.reports.text import (
     format_name,
     sanitize,
 )
-from splitbrain.verdicts.anomalies import count_anomalies
+from splitbrain.verdicts.anomalies import count_anomalies, explain_unclear
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import FAILED, INTERRUPTED_CODE, Anomaly, Verdict, flatten_verdicts
 
@@ -147,7 +147,9 @@ def _describe_run(result: Result) -> Iterator[str]:
 def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdict, story: Story | None) -> None:
     case = _add_case(suite, result, verdict.checker)
     summary = summarize_verdict(verdict)
-    if verdict.answer == "invalid":
+    if reason := explain_unclear(verdict, result.findings):
+        ElementTree.SubElement(case, "error", type="undecided", message=sanitize(f"Unclear, because {reason}."))
+    elif verdict.answer == "invalid":
         _add_failure(case, verdict, story)
     elif verdict.answer == "unknown":
         message = sanitize(summary or "undecided")

@@ -99,6 +99,7 @@ def _clean(text: str, limit: int) -> str:
 
 def _render_anomalies(result: Result, story: Story | None) -> Iterator[str]:
     numbered_anomalies = list_anomalies(result)[:_ANOMALIES_MAX]
+    unclear = {finding.kind.name for finding in result.findings if finding.is_unclear}
     if not numbered_anomalies:
         return
     if story is not None and story.moments:
@@ -112,7 +113,8 @@ def _render_anomalies(result: Result, story: Story | None) -> Iterator[str]:
         anomaly = numbered.anomaly
         guarantee = _clean(anomaly.guarantee or numbered.verdict.checker, 40)
         key = "" if anomaly.key is None else f" key {escape_markdown(format_name(anomaly.key))}:"
-        lines.append(f"{numbered.number}. **{guarantee}**{key} {_clean(anomaly.sentence, 2000)}")
+        mark = " (unclear)" if anomaly.name in unclear else ""
+        lines.append(f"{numbered.number}. **{guarantee}**{mark}{key} {_clean(anomaly.sentence, 2000)}")
     yield "\n".join(lines)
     counts = map(count_anomalies, result.verdicts) if story is None else (group.count for group in story.groups)
     omitted = sum(counts) - len(numbered_anomalies)

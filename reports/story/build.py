@@ -47,7 +47,7 @@ from splitbrain.reports.story.structure import AnomalyGroup, Moment, NodeRow, St
 from splitbrain.reports.story.symptoms import regroup
 from splitbrain.reports.strength import list_untested
 from splitbrain.reports.text import SENTENCE_LIMIT, TITLE_LIMIT, sanitize
-from splitbrain.verdicts.anomalies import find_kind, list_anomalies
+from splitbrain.verdicts.anomalies import find_kind, list_anomalies, merge_symptoms
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import AnomalyKind
 
@@ -109,6 +109,10 @@ def build_story(result: Result, sources: StorySources) -> Story:
     symptom_examples: Mapping[str, Sequence[AnomalyExample]] = {}
     if history is not None:
         groups, symptom_examples = regroup(groups, result, history.operations, nodes)
+    # Beside a violation, only the rows of the guarantees speak of unclear anomalies.
+    unclear = {finding.kind.name for finding in merge_symptoms(result) if finding.is_unclear}
+    if groups[0].name not in unclear:
+        groups = [group for group in groups if group.name not in unclear]
     worst_kind = _find_group_kind(result, groups[0])
     if worst_kind.is_lost_write:
         groups[0] = _with_covered_writes(groups[0], sources)
@@ -129,6 +133,7 @@ def build_story(result: Result, sources: StorySources) -> Story:
     advice = [sanitize(verdict.advice) for verdict in result.verdicts if verdict.answer == "invalid" and verdict.advice]
     return replace(
         story,
+        headline=f"Unclear: {story.headline}" if groups[0].name in unclear else story.headline,
         explanation=" ".join([story.explanation, *advice]).strip(),
         why=_explain_group(result, groups[0]),
         tried=tuple(sanitize(sentence) for sentence in sources.tried),
@@ -194,8 +199,12 @@ def _find_group_kind(result: Result, group: AnomalyGroup) -> AnomalyKind:
 
 
 def _explain_group(result: Result, group: AnomalyGroup) -> Why | None:
-    for finding in (*result.symptoms, *result.findings):
+    for finding in (*merge_symptoms(result), *result.findings):
         if finding.kind.name == group.name:
+            if finding.is_unclear:
+                reason = sanitize(finding.reason)
+                text = f"This is neither a bug nor a pass: {reason}."
+                return Why(promised=False, text=text, reason=reason, is_unclear=True)
             return _format_why(finding.promised, finding.reason, finding.option, finding.remedy)
     return None
 
@@ -241,7 +250,9 @@ def _choose_example(
 
     candidates = list(symptom_examples.get(group.name, ()))
     kind = _find_group_kind(result, group)
-    if kind.is_lost_write and has_total_order:
+    if early := [anomaly for anomaly in anomalies if anomaly.name == group.name and anomaly.proven_ns is not None]:
+        anomalies = early  # an exemption may cover any other example
+    elif kind.is_lost_write and has_total_order:
         missing_since = partial(_find_loss_ns, lost_writes=set(group.ops), events=sources.events)
         candidates += find_missed_writes(history, keys, missing_since)
     elif kind.witness == "missed change" and breaks_linearizability and has_total_order:

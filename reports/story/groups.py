@@ -56,7 +56,7 @@ def group_anomalies(result: Result, operations: Operations | None, nodes: Mappin
         nodes: The rows of the nodes, by name.
     """
     groups = []
-    for finding in result.findings or count_findings(result):
+    for finding in result.findings or count_findings(result.verdicts):
         group = _make_group(finding, result)
         if operations is not None:
             group = with_parts(group, finding.kind, operations, nodes, result.duration_ns)

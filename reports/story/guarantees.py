@@ -14,7 +14,7 @@ from typing import Final
 
 from splitbrain.reports.story.structure import GuaranteeRow, RowOutcome
 from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, sanitize
-from splitbrain.verdicts.anomalies import describe_count_limit, sort_worst_first
+from splitbrain.verdicts.anomalies import describe_count_limit, explain_unclear, sort_worst_first
 from splitbrain.verdicts.guarantees import (
     OBJECTS,
     OF_SESSIONS,
@@ -39,7 +39,8 @@ def list_guarantee_rows(result: Result) -> tuple[GuaranteeRow, ...]:
 
     rows = []
     for name, own in verdicts.items():
-        deciding = sort_worst_first(tuple(own or _find_substitutes(name, result)))
+        candidates = own or _find_substitutes(name, result)
+        deciding = sort_worst_first(sorted(candidates, key=lambda each: bool(explain_unclear(each, result.findings))))
         rows.append(_build_row(name, deciding[0] if deciding else None, result))
     rows += [_build_row(name, None, result) for name in result.unchecked if name not in verdicts]
     return tuple(rows)
@@ -122,9 +123,11 @@ def _build_row(name: str, verdict: Verdict | None, result: Result) -> GuaranteeR
 def _explain(name: str, verdict: Verdict, result: Result) -> tuple[RowOutcome, str]:
     answer = verdict.guarantees.get(name, verdict.answer)
     if answer == "invalid":
+        if reason := explain_unclear(verdict, result.findings):
+            return "inconclusive", f"Unclear, because {reason}. The checker says: {verdict.summary}"
         limit = describe_count_limit(verdict)
         detail = f"{verdict.summary} {limit.capitalize()}." if limit else verdict.summary
-        # A fault that voids all guarantees, for example, leaves the anomalies but not the violation.
+        # A failure of the harness, for example, leaves the anomalies but not the violation.
         return "violation" if result.outcome == "violation" else "inconclusive", detail
     if answer == "unknown":
         return "inconclusive", verdict.reason or verdict.summary

@@ -223,6 +223,7 @@ class Why(msgspec.Struct, frozen=True, omit_defaults=True):
         reason: the system's own reason why the guarantee holds or does not.
         option: the setting that gives the promise up, such as "--replication async".
         remedy: the setting that would keep the promise.
+        is_unclear: whether the anomaly is neither a bug nor expected.
     """
 
     promised: bool
@@ -230,6 +231,7 @@ class Why(msgspec.Struct, frozen=True, omit_defaults=True):
     reason: str = ""
     option: str = ""
     remedy: str = ""
+    is_unclear: bool = False
 
 
 class GroupPart(msgspec.Struct, frozen=True, omit_defaults=True):

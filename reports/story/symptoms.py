@@ -30,13 +30,13 @@ def regroup(
     """Return the groups with those of the symptoms, and the examples of each symptom by the name of its group."""
     anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
     groups_by_name = {group.name: group for group in groups}
-    symptoms_by_name = {symptom.kind.name: symptom for _, symptom in reversed(list_symptoms(result))}
+    symptoms_by_name = {symptom.kind.name: symptom for _, symptom in reversed(list_symptoms(result.verdicts))}
     new_groups = []
     examples_by_name: dict[str, Sequence[AnomalyExample]] = {}
     for finding in merge_symptoms(result):
         name = finding.kind.name
         symptom = symptoms_by_name.get(name)
-        if symptom is None:
+        if symptom is None or finding not in result.symptoms:
             if name in groups_by_name:  # a stored result may contradict itself
                 new_groups.append(_recount(groups_by_name[name], finding))
             continue

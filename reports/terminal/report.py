@@ -416,7 +416,9 @@ class _ReportWriter:
         text = ", ".join(group.text for group in groups)
         if len(groups) == 1 and groups[0].cause:
             text += f", {groups[0].cause}"
-        return self._wrapper.label("found", text, max_lines=None)
+        advice = " ".join(list_advice(self._result)) if self._lacks_evidence() else ""
+        change = self._wrapper.label("change", sanitize(advice, SENTENCE_LIMIT), "bold", max_lines=3) if advice else []
+        return [*self._wrapper.label("found", text, max_lines=None), *change]
 
     def _format_what_was_tested(self) -> Iterator[Text]:
         """For a run without findings, say what it has shown, and what it has not."""

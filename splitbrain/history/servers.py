@@ -55,17 +55,19 @@ class Overrun(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         node: "" if the whole cluster was not ready.
         detail: A sentence about what was still missing.
+        at_s: For a stop, when the server was killed. The clock is that of a `ServerExit`.
     """
 
     limit: Limit
     node: str = ""
     detail: str
+    at_s: float = 0.0
 
     @classmethod
-    def of_stop(cls, limit: Limit, node: str, program: str = SERVER) -> Overrun:
+    def of_stop(cls, limit: Limit, node: str, program: str = SERVER, *, at_s: float) -> Overrun:
         """Describe a stop that ended with a kill."""
         problem = f"had not exited {limit.seconds:g} s after it was asked to, and was killed"
-        return cls(limit=limit, node=node, detail=f"{node}: {describe_program(program)} {problem}.")
+        return cls(limit=limit, node=node, detail=f"{node}: {describe_program(program)} {problem}.", at_s=at_s)
 
 
 class ServerExit(msgspec.Struct, kw_only=True):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
 from typing import Final
@@ -32,17 +32,22 @@ class NumberedAnomaly:
     anomaly: Anomaly
 
 
-def sort_worst_first(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
+def sort_worst_first(verdicts: Iterable[Verdict]) -> list[Verdict]:
     """Sort invalid verdicts first, then unknown ones; otherwise keep their order."""
     return sorted(verdicts, key=lambda verdict: _WORST_FIRST[verdict.answer])
 
 
 def list_anomalies(result: Result) -> list[NumberedAnomaly]:
+    """Return every stored anomaly of a result."""
+    return number_anomalies(result.verdicts)
+
+
+def number_anomalies(verdicts: Iterable[Verdict]) -> list[NumberedAnomaly]:
     """Return every stored anomaly: the worst of each checker, then the second of each, so that none hides another.
 
     A composed verdict without anomalies of its own contributes its parts' anomalies.
     """
-    by_checker = [_list_stored(verdict) for verdict in sort_worst_first(result.verdicts)]
+    by_checker = [_list_stored(verdict) for verdict in sort_worst_first(verdicts)]
     numbered: list[NumberedAnomaly] = []
     for same_rank in zip_longest(*by_checker):
         for verdict, anomaly in filter(None, same_rank):
@@ -95,41 +100,48 @@ def find_kind(name: str, guarantee: str = "", verdicts: Iterable[Verdict] = ()) 
     )
 
 
-def count_findings(result: Result) -> list[Finding]:
-    """Return a finding for each kind of anomaly, the most severe first. None says yet whether it is a bug."""
+def count_findings(verdicts: Sequence[Verdict], selects: Callable[[Anomaly], bool] = lambda _: True) -> list[Finding]:
+    """Return a finding for each kind of the selected anomalies, the most severe first. None says yet if it is a bug."""
     by_kind_and_checker: dict[str, dict[str, list[Anomaly]]] = {}
-    verdicts: dict[str, Verdict] = {}
-    for numbered in list_anomalies(result):
-        if numbered.verdict.answer == "invalid":
+    by_name: dict[str, Verdict] = {}
+    for numbered in number_anomalies(verdicts):
+        if numbered.verdict.answer == "invalid" and selects(numbered.anomaly):
             checker = numbered.verdict.checker
-            verdicts[checker] = numbered.verdict
+            by_name[checker] = numbered.verdict
             by_checker = by_kind_and_checker.setdefault(numbered.anomaly.name, {})
             by_checker.setdefault(checker, []).append(numbered.anomaly)
 
     findings = []
     for by_checker in by_kind_and_checker.values():
-        candidates = [_count_kind(result, verdicts[checker], anomalies) for checker, anomalies in by_checker.items()]
+        candidates = [_count_kind(verdicts, by_name[checker], anomalies) for checker, anomalies in by_checker.items()]
         # If several checkers found this kind, take the one that found most. In a tie, avoid one that stops at the first
         # anomaly of each key.
-        findings.append(max(candidates, key=lambda finding: (finding.count, not verdicts[finding.checker].per_key)))
+        findings.append(max(candidates, key=lambda finding: (finding.count, not by_name[finding.checker].per_key)))
     return sorted(findings, key=lambda finding: -finding.kind.severity)
 
 
-def list_symptoms(result: Result) -> list[tuple[Verdict, Symptom]]:
+def explain_unclear(verdict: Verdict, findings: Iterable[Finding]) -> str:
+    """Say why an invalid verdict shows no violation, if all its anomalies are unclear; else ""."""
+    reasons = {finding.kind.name: finding.reason for finding in findings if finding.is_unclear}
+    names = [anomaly.name for _, anomaly in _list_stored(verdict)]
+    return reasons[names[0]] if names and reasons.keys() >= set(names) else ""
+
+
+def list_symptoms(verdicts: Iterable[Verdict]) -> list[tuple[Verdict, Symptom]]:
     """Return the symptoms of all violations, each with its verdict."""
-    violations = [verdict for verdict in result.verdicts if verdict.answer == "invalid"]
+    violations = [verdict for verdict in verdicts if verdict.answer == "invalid"]
     return [(verdict, symptom) for verdict in violations for symptom in verdict.symptoms]
 
 
-def count_symptoms(result: Result, findings: Sequence[Finding]) -> list[Finding]:
-    """Describe each symptom of a result as a finding. None says yet whether it is a bug.
+def count_symptoms(verdicts: Iterable[Verdict], findings: Sequence[Finding]) -> list[Finding]:
+    """Describe each symptom as a finding. None says yet whether it is a bug.
 
     Args:
-        findings: Those of the result. A symptom breaks the same guarantees as the anomalies that it stands for.
+        findings: Those of the verdicts. A symptom breaks the same guarantees as the anomalies that it stands for.
     """
     findings_by_name = {finding.kind.name: finding for finding in findings}
     counted = []
-    for verdict, symptom in list_symptoms(result):
+    for verdict, symptom in list_symptoms(verdicts):
         original = findings_by_name.get(symptom.anomaly)
         most_general_guarantee = list(verdict.guarantees)[:1]
         guarantees = (symptom.guarantee, *most_general_guarantee) if original is None else original.guarantees
@@ -151,13 +163,16 @@ def merge_symptoms(result: Result) -> list[Finding]:
 
     If a symptom explains 3 of 5 anomalies of a kind, it comes first, and the other 2 stay under their own name.
     """
-    remaining = {finding.kind.name: finding for finding in result.findings or count_findings(result)}
+    remaining = {finding.kind.name: finding for finding in result.findings or count_findings(result.verdicts)}
     leading: list[Finding] = []
     merged_names = set()
     # A result that was never given its findings has no `symptoms`, so the lengths may differ.
-    for (_, symptom), finding in zip(list_symptoms(result), result.symptoms, strict=False):
+    for (_, symptom), finding in zip(list_symptoms(result.verdicts), result.symptoms, strict=False):
         if symptom.kind.name in merged_names:
             continue  # another checker has found it too
+        same = remaining.get(symptom.anomaly or symptom.kind.name)
+        if same is not None and same.promised is not False and finding.promised is False:
+            continue  # an exempted symptom must not stand for anomalies that count
         merged_names.add(symptom.kind.name)
         original = remaining.get(symptom.anomaly)
         if original is not None and symptom.relation == "replaces":
@@ -175,18 +190,21 @@ def merge_symptoms(result: Result) -> list[Finding]:
 
 
 def rank_by_promise(finding: Finding) -> int:
-    """Sort bugs first, then what the system says nothing about, and allowed anomalies last."""
-    return {True: 0, None: 1, False: 2}[finding.promised]
+    """Sort bugs first, then what the system says nothing about, then unclear anomalies, and expected ones last."""
+    return 2 if finding.is_unclear else {True: 0, None: 1, False: 3}[finding.promised]
 
 
-def _count_kind(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) -> Finding:
-    """Count the anomalies of one kind that one verdict of the result holds."""
+def _count_kind(verdicts: Sequence[Verdict], verdict: Verdict, anomalies: Sequence[Anomaly]) -> Finding:
+    """Count some or all of the anomalies of one kind that one of the verdicts holds."""
     guarantee = anomalies[0].guarantee
-    kind = find_kind(anomalies[0].name, guarantee, [verdict, *result.verdicts])
+    kind = find_kind(anomalies[0].name, guarantee, [verdict, *verdicts])
 
     # Prefer the checker's own count. Its total of all anomalies will do only if they are all of this kind.
     is_only_kind = len(anomalies) == len(verdict.anomalies)
-    if kind.counted in verdict.counts and (is_only_kind or kind.counted != "anomalies"):
+    if len(anomalies) < sum(anomaly.name == kind.name for anomaly in verdict.anomalies):
+        count = len(anomalies)
+        at_least = True
+    elif kind.counted in verdict.counts and (is_only_kind or kind.counted != "anomalies"):
         count = max(verdict.counts[kind.counted], len(anomalies))
         at_least = False
     else:

@@ -152,7 +152,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         ended_at_finding: Whether a finding ended it. What it had not tried yet is then of no interest.
         rounds, decided: How many rounds ended, and how many of them are evidence.
         outcomes: The rounds by outcome. Anomalies that the settings allow are set aside first. A round that went wrong
-            only after a fault under which nothing is promised counts as "not promised".
+            only in ways that an exemption makes unclear counts as "not promised".
             A round without a finding whose cluster did not serve again after its faults counts as "not recovered".
         operations, faults: Client operations, and faults that took effect, in all rounds.
         first_finding_s: The `found_s` of the first finding; None without one.

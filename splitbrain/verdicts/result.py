@@ -99,6 +99,7 @@ class Gap(msgspec.Struct, frozen=True, omit_defaults=True):
         is_tolerated: Whether the run can be valid all the same.
         caveat: For a tolerated gap that belongs in the headline, a clause such as "no change of leader was tested".
         guarantees: The guarantees that it leaves untested, if it concerns only some.
+        rule: The name of the rule that found it, such as "final_reads". It is the same in every run.
     """
 
     detail: str
@@ -106,6 +107,7 @@ class Gap(msgspec.Struct, frozen=True, omit_defaults=True):
     is_tolerated: bool = False
     caveat: str = ""
     guarantees: tuple[str, ...] = ()
+    rule: str = ""
 
 
 class Claim(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -142,14 +144,15 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         kind: What they have in common.
-        count: How many there are.
+        count: How many there are. If some of them count, the exempted ones are left out.
         at_least: Whether there may be more.
         out_of: The total, as in "3 of 100 writes are gone"; 0 if there is none.
         checker: The checker that found most of them.
         guarantees: The guarantees that they break, the most exact first.
-        promised: True if the system promises that this does not happen, so that it is a bug. False if the settings of
-            the run allow it. Null if the system does not say.
-        reason: Why it is promised or allowed; "" if the system does not say.
+        promised: True if the system promises that this does not happen, so that it is a bug. False if exemptions cover
+            all of them. Null if the system does not say.
+        is_unclear: Whether an exemption makes it neither a bug nor expected.
+        reason: Why it is promised or exempted; "" if the system does not say.
         option: The setting that allows it, such as "--replication async"; "" if no single one does.
         remedy: What to use instead of that setting, such as "--replication quorum".
     """
@@ -161,6 +164,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     checker: str
     guarantees: tuple[str, ...]
     promised: bool | None = None
+    is_unclear: bool = False
     reason: str = ""
     option: str = ""
     remedy: str = ""
@@ -176,6 +180,17 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
         return self.kind.describe_count(self.count, self.out_of, at_least=self.at_least)
 
 
+class ExplainedOutcome(msgspec.Struct, frozen=True):
+    """An outcome with its reason.
+
+    Attributes:
+        outcome, reason: As in a result.
+    """
+
+    outcome: Outcome
+    reason: str = ""
+
+
 class Result(msgspec.Struct, frozen=True):
     """The judgement of one run or of one history file.
 
@@ -184,6 +199,8 @@ class Result(msgspec.Struct, frozen=True):
         outcome: See `splitbrain.verdicts.verdict.Outcome`; exit_code: what the command exits with.
         headline: One sentence.
         reason: Why it is inconclusive, untested, infrastructure or harness; "" otherwise.
+        without_expected: For a violation whose findings are all expected, the outcome without them; else null.
+        failure: How the run itself failed; null if it did not. A violation stands if the infrastructure failed.
         title: "leader-follower / register" or the file's name.
         plan: The plan as JSON data; empty for a foreign history.
         duration_ns: Time of the last event.
@@ -225,6 +242,13 @@ class Result(msgspec.Struct, frozen=True):
     truncated: str = ""
     interrupted: bool = False
     notes: tuple[str, ...] = ()
+    without_expected: ExplainedOutcome | None = None
+    failure: ExplainedOutcome | None = None
+
+    @property
+    def for_campaigns(self) -> ExplainedOutcome:
+        """The outcome that hunts and nightly runs go by: expected anomalies are no violation there."""
+        return self.without_expected or ExplainedOutcome(self.outcome, self.reason)
 
     @property
     def exit_code(self) -> int:

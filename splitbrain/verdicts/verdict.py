@@ -132,6 +132,8 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
         other_cause: A sentence that names a second possible cause, such as a client that retries; "" for none.
         signature: What tells it apart from anomalies of the same name with another cause, in words that are equal in
             every run: the line with which a server exited, without its numbers. "" if only the name is known.
+        proven_ns: The time by which it is proven, if its proof needs nothing later; null for the end of the history.
+            No exemption that begins later covers it.
     """
 
     name: str
@@ -145,6 +147,7 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
     certificate: dict[str, Any] = msgspec.field(default_factory=dict)
     other_cause: str = ""
     signature: str = ""
+    proven_ns: int | None = None
 
     @property
     def identity(self) -> str:

@@ -4,9 +4,9 @@ from splitbrain.base.deadline import checkpoint
 from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
-from splitbrain.harness.judging.verifying import verify_certificates
+from splitbrain.harness.judging.outcome import sum_up_history
+from splitbrain.harness.judging.verifying import verify_verdicts
 from splitbrain.history import Header, History
-from splitbrain.verdicts.result import Counts, Result
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 EMPTY_HISTORY = History(Header(), ())
@@ -26,12 +26,16 @@ class FakeChecker:
 def verdict_of(*names):
     anomalies = {name: Anomaly("x", name, "A sentence.", certificate={"ops": [1]}) for name in names}
     verdicts = tuple(Verdict(name, "invalid", "Broken.", (anomaly,)) for name, anomaly in anomalies.items())
-    return Result("violation", "Broken.", "a file", Counts(1, 1, 0, 0), verdicts)
+    return sum_up(verdicts)
+
+
+def sum_up(verdicts):
+    return sum_up_history(EMPTY_HISTORY, verdicts, [], title="a file", why_untested="")
 
 
 def recheck(result, *checkers):
     with gc_paused():  # a full collection would use up the budget
-        return verify_certificates(EMPTY_HISTORY, result, checkers, Budget(0.2))
+        return sum_up(verify_verdicts(EMPTY_HISTORY, result.verdicts, checkers, Budget(0.2), "quick"))
 
 
 def confirms():

@@ -26,7 +26,7 @@ import msgspec
 from splitbrain.base import clock
 from splitbrain.base.system_files import short_name
 from splitbrain.base.words import format_count
-from splitbrain.harness.archive.record import DECIDED, Record
+from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import count_cores
@@ -37,12 +37,9 @@ from splitbrain.harness.campaigns.hunt.instruments import TRACER
 from splitbrain.harness.campaigns.hunt.record import make_hunt_record
 from splitbrain.harness.campaigns.hunt.rounds import (
     Draw,
+    Problem,
     Round,
     RoundFacts,
-    is_new_problem,
-    name_limit,
-    name_outcome,
-    name_problem,
 )
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
@@ -197,8 +194,8 @@ class Hunt(Campaign):
         self._faults = 0
         self._repeated = 0
         self._time_use: defaultdict[str, float] = defaultdict(float)
-        self._problems: dict[str, HuntProblem] = {}
-        self._common_limits: dict[str, str] | None = None  # by `name_limit`; None until a round is valid
+        self._problems: dict[Problem, HuntProblem] = {}
+        self._common_limits: Mapping[str, str] | None = None  # by `Gap.rule`; None until a round is valid
         self._drawn: Counter[str] = Counter()
         self._values: dict[Column, HuntValue] = {}
         self._cells: dict[tuple[str, Column | None], HuntCell] = {}  # by (fault, column); None is the row's total
@@ -329,9 +326,8 @@ class Hunt(Campaign):
 
     def wants_run(self, _case: Round, result: CaseResult[RoundFacts]) -> bool:
         facts = result.facts or RoundFacts()
-        outcome = name_outcome(result.outcome, facts)
-        if outcome not in DECIDED:
-            return is_new_problem(outcome, result.reason, self._problems)
+        if problem := Problem.of(result.outcome, result.reason, facts):
+            return problem.is_new(self._problems)
         return any(broken.identity not in self.findings for broken in facts.broken)
 
     def add(self, case: Round, result: CaseResult[RoundFacts]) -> None:
@@ -344,7 +340,8 @@ class Hunt(Campaign):
         if facts.time_use:
             self._add_time_use(facts.time_use, round_s=seconds - began_s)
 
-        outcome = name_outcome(result.outcome, facts)
+        problem = Problem.of(result.outcome, result.reason, facts)
+        outcome = result.outcome if problem is None else problem.outcome
         if outcome == NOT_RECOVERED:
             self.provisional_codes = ()  # no other shard makes up for it
         self._outcomes[outcome] += 1
@@ -359,8 +356,8 @@ class Hunt(Campaign):
 
         self._unlearned.append((case, result))
         self._fill_grid(case, result, facts)
-        if not result.is_decided:
-            self._add_problem(case, result, outcome)
+        if problem is not None:
+            self._add_problem(case, result, problem)
         if outcome == "valid":
             self._keep_common_limits(facts.limits)
         new_findings = self._add_findings(case, result, facts, seconds)
@@ -424,18 +421,18 @@ class Hunt(Campaign):
                 if facts.broken:
                     cell.findings += 1
 
-    def _add_problem(self, case: Round, result: CaseResult[RoundFacts], outcome: str) -> None:
-        name = name_problem(outcome, result.reason)
-        earlier = self._problems.get(name)
+    def _add_problem(self, case: Round, result: CaseResult[RoundFacts], problem: Problem) -> None:
+        earlier = self._problems.get(problem)
         if earlier is not None:
-            self._problems[name] = msgspec.structs.replace(earlier, rounds=earlier.rounds + 1)
-        elif is_new_problem(outcome, result.reason, self._problems):
+            self._problems[problem] = msgspec.structs.replace(earlier, rounds=earlier.rounds + 1)
+        elif problem.is_new(self._problems):
             run = "" if result.run is None else str(result.run.path)
-            self._problems[name] = HuntProblem(round=case.number, outcome=outcome, reason=result.reason, run=run)
+            self._problems[problem] = HuntProblem(
+                round=case.number, outcome=problem.outcome, reason=result.reason, run=run
+            )
 
-    def _keep_common_limits(self, sentences: Sequence[str]) -> None:
+    def _keep_common_limits(self, limits: Mapping[str, str]) -> None:
         """Keep the limits that every valid round so far has had."""
-        limits = {name_limit(sentence): sentence for sentence in sentences}
         if self._common_limits is not None:
             limits = {name: sentence for name, sentence in limits.items() if name in self._common_limits}
         self._common_limits = limits

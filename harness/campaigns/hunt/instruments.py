@@ -19,7 +19,8 @@ from splitbrain.base.errors import SplitbrainError
 from splitbrain.base.words import join_words
 from splitbrain.harness.campaigns.cases import WorkerContext
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.health.exits import find_crash_before, find_excuse
+from splitbrain.harness.health.exemptions import find_excuse
+from splitbrain.harness.health.exits import find_crash_before
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.judging.run_facts import read_servers
 from splitbrain.harness.runs.finished import FinishedRun

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, Final
@@ -17,14 +16,13 @@ from splitbrain.harness.campaigns.hunt.novelty import find_signs
 from splitbrain.harness.campaigns.hunt.states import find_states
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
 from splitbrain.harness.environments.simulation.compare import compare
-from splitbrain.harness.health.exits import may_stay_down
-from splitbrain.harness.judging.outcome import decide_rest
+from splitbrain.harness.health.exemptions import may_stay_down
 from splitbrain.harness.judging.run_facts import read_servers
-from splitbrain.harness.judging.voided import is_voided
 from splitbrain.harness.products.client_programs import WrongClientError
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault
+from splitbrain.history.exit_reasons import make_signature
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.op import FINAL_READS, INTERRUPTED, Op
 from splitbrain.history.profile import Profile, learn_profile
@@ -32,6 +30,7 @@ from splitbrain.plan import Plan
 from splitbrain.plan.script import FileOperation, PlannedFault
 from splitbrain.reports.story.stored import EXPERIMENTS_FILE, ExperimentResults
 from splitbrain.verdicts.hunt import NOT_PROMISED, NOT_RECOVERED, Column
+from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import FAILED, Anomaly, name_finding
 
 PROBLEMS_MAX: Final = 10
@@ -103,6 +102,30 @@ class BrokenPromise:
         return self.signature or ("on a single node" if self.is_of_single_node else "")
 
 
+@dataclass(frozen=True)
+class Problem:
+    """Why a round proves nothing. It is equal for rounds with the same cause.
+
+    Attributes:
+        outcome: As in `HuntReport.outcomes`.
+        rule: That of its first gap; else its unclear anomaly, its undecided checker, or the signature of its error.
+    """
+
+    outcome: str
+    rule: str
+
+    @classmethod
+    def of(cls, outcome: str, reason: str, facts: RoundFacts) -> Problem | None:
+        """Return the problem of a round, which may have failed outside its run; None if it is decided."""
+        if facts.problem is not None and outcome not in FAILED:
+            return facts.problem
+        return None if outcome in DECIDED else cls(outcome, make_signature(reason))
+
+    def is_new(self, known: Collection[Problem]) -> bool:
+        """Whether no earlier round had it, and the hunt has room for one more."""
+        return self not in known and (len(known) < PROBLEMS_MAX or self.outcome == NOT_RECOVERED)
+
+
 @dataclass(frozen=True, kw_only=True)
 class RoundFacts:
     """What a round showed.
@@ -114,15 +137,14 @@ class RoundFacts:
         crashes: The crashes at crash points that took effect, in words.
         states: The states that it reached (`states.py`).
         signs: What else it made the system do (`novelty.py`).
-        limits: What its run did not test and need not test, as sentences.
+        limits: What its run did not test and need not test: a sentence for each `Gap.rule`.
         has_served: Whether any operation succeeded.
         refuses_size: Whether the system served nobody with a number of nodes that the hunt had chosen.
         operations, faults: How many operations clients sent, and how many faults took effect.
         profile, file_operations: What it measured of the system.
         supported: The `f` values that the clients understand; None if they have not said.
         was_false_alarm: Whether it ended early at a violation that the checkers did not confirm.
-        has_recovered: False if the cluster did not serve again after the faults, in whole or in part.
-        is_voided: Whether it went wrong only after a fault under which nothing is promised.
+        problem: The rule by which its run proves nothing, if there is one.
         blames_tracer: Whether the servers failed only because they were traced.
         difference: How the repetition of a simulated round differed; "" if it didn't, or if there was none.
         time_use: The seconds of each part of its run (`time_use.py`); empty in the simulation.
@@ -134,7 +156,7 @@ class RoundFacts:
     crashes: tuple[str, ...] = ()
     states: frozenset[str] = frozenset()
     signs: frozenset[str] = frozenset()
-    limits: tuple[str, ...] = ()
+    limits: Mapping[str, str] = field(default_factory=dict)
     has_served: bool = False
     refuses_size: bool = False
     operations: int = 0
@@ -143,8 +165,7 @@ class RoundFacts:
     file_operations: tuple[FileOperation, ...] = ()
     supported: frozenset[str] | None = None
     was_false_alarm: bool = False
-    has_recovered: bool = True
-    is_voided: bool = False
+    problem: Problem | None = None
     blames_tracer: bool = False
     difference: str = ""
     time_use: Mapping[str, float] = field(default_factory=dict)
@@ -159,7 +180,7 @@ class Round(Case[RoundFacts]):
         draw: How its plan came about.
         twice: Whether to repeat a simulated run, and compare.
         known: The identities of the findings that the hunt has runs of. A round with no other writes no reports.
-        problems: The same for the reasons why rounds proved nothing, from `name_problem`.
+        problems: The same for the reasons why rounds proved nothing.
         may_be_unsupported: Whether the hunt chose the workload, so that a client which lacks it is not an error.
     """
 
@@ -167,7 +188,7 @@ class Round(Case[RoundFacts]):
     draw: Draw = field(default_factory=Draw)
     twice: bool = False
     known: frozenset[str] = frozenset()
-    problems: frozenset[str] = frozenset()
+    problems: frozenset[Problem] = frozenset()
     may_be_unsupported: bool = False
 
     is_always_kept: ClassVar[bool] = False
@@ -187,7 +208,7 @@ class Round(Case[RoundFacts]):
         if self.draw.has_other_size and not finished.result.counts.ok and not finished.result.interrupted:
             reason = f"The system may not support --nodes {self.plan.nodes}. {finished.result.reason}"
             facts = RoundFacts(refuses_size=True)
-            return context.conclude(_as_untested(finished, reason), facts, is_worth_keeping=True)
+            return context.conclude(context.reject(finished, reason), facts, is_worth_keeping=True)
 
         new_anomalies = {
             name_finding(broken.anomaly, broken.signature)
@@ -202,9 +223,9 @@ class Round(Case[RoundFacts]):
         if check.sentence:
             context.run.write(EXPERIMENTS_FILE, msgspec.json.encode(ExperimentResults(instruments=check.sentence)))
         if check.blames_tracer:
-            finished = _as_untested(finished, check.sentence)
+            finished = context.reject(finished, check.sentence)
 
-        rest = decide_rest(finished.result)
+        rest = finished.result.for_campaigns
         outcome = rest.outcome
         events = finished.history.events if finished.history else ()
         effective_faults = _name_effective_faults(self.plan, events)
@@ -220,7 +241,7 @@ class Round(Case[RoundFacts]):
             crashes=describe_effective_crashes(self.plan, events),
             states=find_states(finished),
             signs=find_signs(finished),
-            limits=tuple(gap.detail for gap in finished.result.gaps if gap.is_tolerated),
+            limits={gap.rule: gap.detail for gap in finished.result.gaps if gap.is_tolerated},
             has_served=finished.result.counts.ok > 0,
             operations=finished.result.counts.operations,
             faults=len(effective_faults),
@@ -228,8 +249,7 @@ class Round(Case[RoundFacts]):
             file_operations=finished.file_operations,
             supported=test.system.find_operations(),
             was_false_alarm=was_stopped and finished.result.outcome != "violation",
-            has_recovered=not why_not_recovered,
-            is_voided=is_voided(finished.result),
+            problem=_find_problem(finished.result, has_recovered=not why_not_recovered),
             blames_tracer=check.blames_tracer,
             difference=difference,
             time_use=time_use,
@@ -237,9 +257,8 @@ class Round(Case[RoundFacts]):
 
         has_new_anomaly = any(broken.identity not in self.known for broken in facts.broken)
         reason = why_not_recovered or rest.reason
-        round_outcome = name_outcome(outcome, facts)
-        proves_nothing = round_outcome not in DECIDED and not finished.result.interrupted
-        has_new_problem = proves_nothing and is_new_problem(round_outcome, reason, self.problems)
+        problem = Problem.of(outcome, reason, facts)
+        has_new_problem = problem is not None and problem.is_new(self.problems) and not finished.result.interrupted
         is_worth_keeping = has_new_anomaly or has_new_problem or outcome in FAILED
         result = context.conclude(finished, facts, is_worth_keeping=is_worth_keeping)
         if facts.broken:
@@ -247,20 +266,27 @@ class Round(Case[RoundFacts]):
         if facts.difference:  # no verdict of such a simulation can be trusted
             reason = f"Two equal runs differ: {facts.difference}"
             return replace(result, outcome="harness", reason=reason, is_decided=False, is_surprising=False)
-        return replace(result, outcome=outcome, reason=reason, is_decided=round_outcome == "valid", is_surprising=False)
+        return replace(result, outcome=outcome, reason=reason, is_decided=problem is None, is_surprising=False)
 
     def _find_broken(self, finished: FinishedRun) -> tuple[BrokenPromise, ...]:
         is_of_single_node = self.draw.has_other_size and self.plan.nodes == 1 and not self.is_simulated
         return tuple(replace(broken, is_of_single_node=is_of_single_node) for broken in _find_broken_promises(finished))
 
 
-def name_outcome(outcome: str, facts: RoundFacts) -> str:
-    """Return what a hunt calls a round whose run had this outcome, as in `HuntReport.outcomes`."""
-    if facts.broken or outcome in FAILED:
-        return outcome
-    if not facts.has_recovered:
-        return NOT_RECOVERED
-    return NOT_PROMISED if facts.is_voided else outcome
+def _find_problem(result: Result, *, has_recovered: bool) -> Problem | None:
+    """Say by which rule a run proves nothing; None if it is decided, or if only its reason says why not."""
+    outcome = result.for_campaigns.outcome
+    if outcome == "violation" or result.failure is not None:
+        return None
+    gaps = [(claim.name, gap.rule) for claim in result.claims for gap in claim.gaps if not gap.is_tolerated]
+    if not has_recovered:
+        return Problem(NOT_RECOVERED, next((rule for claim, rule in gaps if claim == "recovery"), ""))
+    if unclear := [finding.kind.name for finding in result.findings if finding.is_unclear]:
+        return Problem(NOT_PROMISED, unclear[0])
+    rules = [rule for _, rule in gaps] or [
+        verdict.checker for verdict in result.verdicts if verdict.answer == "unknown"
+    ]
+    return Problem(outcome, rules[0]) if rules and outcome != "valid" else None
 
 
 def _explain_failed_recovery(finished: FinishedRun, events: Sequence[Op]) -> str:
@@ -278,33 +304,6 @@ def _explain_failed_recovery(finished: FinishedRun, events: Sequence[Op]) -> str
             if claim.name == "recovery" and not gap.is_tolerated:
                 return " ".join(filter(None, (gap.detail, result.truncated, gap.advice)))
     return ""
-
-
-def _as_untested(finished: FinishedRun, reason: str) -> FinishedRun:
-    result = msgspec.structs.replace(
-        finished.result, outcome="untested", headline="This run proves nothing.", reason=reason
-    )
-    return replace(finished, result=result)
-
-
-def name_problem(outcome: str, reason: str) -> str:
-    """Return a key that is equal for rounds that prove nothing for the same reason, even if its numbers differ."""
-    return outcome + re.sub(r"[\d,.]+", "", reason)[:60]
-
-
-def name_limit(sentence: str) -> str:
-    """Return a key that is equal for the same limit of different rounds, even if its nodes and numbers differ.
-
-    >>> name_limit("n1 and n3 did not answer in 2.5 s.") == name_limit("n2 did not answer in 1,200 s.")
-    True
-    """
-    return re.sub(r"\bn\d+|\band\b|[\d,. ]", "", sentence)
-
-
-def is_new_problem(outcome: str, reason: str, known: Collection[str]) -> bool:
-    """Whether a round that proves nothing is the first with its reason, and the hunt has room for one more."""
-    has_room = len(known) < PROBLEMS_MAX or outcome == NOT_RECOVERED
-    return has_room and name_problem(outcome, reason) not in known
 
 
 def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:

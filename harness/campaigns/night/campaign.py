@@ -58,7 +58,7 @@ class NightCase(Case[None]):
     def compare(self, result: Result, case_result: CaseResult[None]) -> CaseResult[None]:
         """Say in the case's result whether the run is evidence, and whether it is a surprise."""
         if self.expect == "shows":  # only a run that shows the anomaly is evidence
-            shown = [finding.kind.name for finding in (*result.findings, *result.symptoms)]
+            shown = [finding.kind.name for finding in (*result.findings, *result.symptoms) if not finding.is_unclear]
             case_result = replace(case_result, is_decided=any(name in shown for name in self.finds))
         if self.expect == "holds" or case_result.outcome != "violation":
             return case_result

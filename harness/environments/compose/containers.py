@@ -366,12 +366,13 @@ class UserProcesses:
         """Send SIGTERM, and SIGKILL at the limit for a stop."""
         was_up = await self.state(node) != "stopped"
         await self._expect_exit(node)
+        deadline_s = asyncio.get_running_loop().time() + self._stop_limit.seconds
         await self._threads.run(self._containers[node].stop, math.ceil(self._stop_limit.seconds))
         self.stopped.add(node)
         state = await self._inspect_state(node)
         was_killed = was_up and bool(state["ExitCode"] == KILLED)
         if was_killed:
-            self.slow_stops.append(Overrun.of_stop(self._stop_limit, node))
+            self.slow_stops.append(Overrun.of_stop(self._stop_limit, node, at_s=deadline_s))
         return was_killed
 
     async def start(self, node: str) -> None:

@@ -263,7 +263,7 @@ def test_a_claim_does_not_survive_the_loss_of_evidence_that_it_declares(valid_ru
     _, result = read_and_judge(copy.test, copy.run.path)
     [claim] = [claim for claim in result.claims if claim.name == name]
     assert not claim.shown
-    assert gap in claim.gaps
+    assert structs.replace(gap, rule=gap.rule or need.__name__.split("_", 2)[2]) in claim.gaps
     assert gap.is_tolerated == (name in ("plan", "leader"))
     if not gap.is_tolerated:
         assert result.outcome == "untested"

@@ -5,15 +5,23 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.checkers.eventual.checker import Eventual
-from splitbrain.harness.health.replicas import find_gaps, reconsider_lag, reconsider_losses
+from splitbrain.harness.health.replicas import find_gaps
+from splitbrain.harness.judging.exemptions import CheckedRun
+from splitbrain.harness.judging.findings import list_findings
 from splitbrain.history import History
 from splitbrain.history.audits import Audit, Difference
 from splitbrain.history.header import Header
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 from splitbrain.history.servers import Servers
 from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 from tests.support.made_histories import Story
+
+
+def counts(verdict, history, servers):
+    [finding] = list_findings(CheckedRun(plan=Plan(), history=history, faults=[], verdicts=[verdict], servers=servers))
+    return not finding.is_unclear
 
 
 @pytest.mark.parametrize(
@@ -37,7 +45,7 @@ def test_a_write_is_lost_unless_a_replica_shows_its_value(written, answers, is_l
     difference = Difference(key="k", answers=answers)
     audit = Audit(began_s=0, ended_s=1, state="behind", is_final=True, differences=(difference,))
     servers = Servers(exits=(), states={}, events=None, audits=(audit,))
-    assert (reconsider_losses(verdict, history, servers).answer == "invalid") == is_lost
+    assert counts(verdict, history, servers) == is_lost
 
 
 def test_a_replica_that_is_silent_in_the_final_audit_is_named():
@@ -47,9 +55,9 @@ def test_a_replica_that_is_silent_in_the_final_audit_is_named():
 
 
 @pytest.mark.parametrize(
-    ("state", "limit_s", "answer"), [("behind", None, "unknown"), ("behind", 5, "invalid"), ("agreed", None, "invalid")]
+    ("state", "limit_s", "is_violation"), [("behind", None, False), ("behind", 5, True), ("agreed", None, True)]
 )
-def test_a_replica_that_is_behind_fails_to_converge_only_if_a_limit_is_set(state, limit_s, answer):
+def test_a_replica_that_is_behind_fails_to_converge_only_if_a_limit_is_set(state, limit_s, is_violation):
     story = Story()
     story.event(1, "invoke", "add", 7, key="k")
     story.event(1, "ok", "add", 7, key="k")
@@ -63,4 +71,4 @@ def test_a_replica_that_is_behind_fails_to_converge_only_if_a_limit_is_set(state
         began_s=0, ended_s=15, state=state, is_final=True, is_overdue=True, behind=("n2",), differences=(difference,)
     )
     servers = Servers(exits=(), states={}, events=None, audits=(audit,), recovery=Lifecycle(recover_s=limit_s).recovery)
-    assert reconsider_lag(verdict, servers, []).answer == answer
+    assert counts(verdict, history, servers) == is_violation

@@ -14,8 +14,8 @@ from splitbrain.harness.judging.by_key import ONE_BY_ONE, Divided, Pool, can_div
 from splitbrain.harness.judging.choosing import choose_checkers
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.options import CheckOptions
+from splitbrain.harness.judging.outcome import REFUTED
 from splitbrain.harness.judging.suites import suite_of
-from splitbrain.harness.judging.verifying import REFUTED
 from splitbrain.history import Header, History, parts
 from splitbrain.history.op import Op
 from splitbrain.history.parts import Parts

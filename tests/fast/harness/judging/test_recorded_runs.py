@@ -2,7 +2,9 @@
 
 import pytest
 
-from splitbrain.harness.judging.outcome import decide_rest
+from splitbrain.harness.cli import main
+from splitbrain.reports.ci.markdown import render_markdown
+from splitbrain.reports.story.guarantees import list_guarantee_rows
 from tests.support.recorded_runs import RECORDINGS, analyze, copy_recording, format_findings, read_table
 
 TABLE = read_table()
@@ -11,7 +13,26 @@ TABLE = read_table()
 @pytest.mark.parametrize("name", TABLE)
 def test_a_recorded_run_has_the_outcomes_and_findings_of_its_row(name, tmp_path):
     result = analyze(copy_recording(name, tmp_path))
-    assert [result.outcome, decide_rest(result).outcome, *format_findings(result)] == TABLE[name]
+    assert [result.outcome, result.for_campaigns.outcome, *format_findings(result)] == TABLE[name]
+
+
+def test_no_report_calls_an_unclear_anomaly_a_violation_or_expected(tmp_path, capsys):
+    run = copy_recording("loss-seen-after-slow-stop", tmp_path)
+    assert main(["check", str(run.path)]) == 2
+    terminal = " ".join(capsys.readouterr().out.split())
+    assert "Unclear: An acknowledged write was lost" in terminal
+    assert "neither a bug nor a pass: n2 was killed" in terminal
+    assert "Raise --stop-limit" in terminal
+    assert "<failure" not in (run.path / "junit.xml").read_text()
+    assert "Known:" not in run.report_path.read_text()
+    assert "**durability** (unclear)" in render_markdown(run.result())
+
+
+def test_the_row_of_an_unclear_anomaly_is_inconclusive_beside_a_violation(tmp_path):
+    result = analyze(copy_recording("loss-seen-before-slow-stop", tmp_path))
+    rows = {row.guarantee: row.outcome for row in list_guarantee_rows(result)}
+    assert rows == {"linearizability": "violation", "durability": "inconclusive"}
+    assert result.headline.startswith("Linearizability was broken")
 
 
 def test_every_recording_has_a_row():

@@ -9,7 +9,7 @@ from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.health.missing_data import DOES_NOT_EXIST
 from splitbrain.harness.judging.judge import judge
-from splitbrain.harness.judging.outcome import decide_rest
+from splitbrain.harness.judging.outcome import decide
 from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.history import Header, History
 from splitbrain.history.exit_reasons import find_exit_reason
@@ -69,14 +69,14 @@ def test_a_write_that_only_an_allowed_stale_read_missed_leaves_no_doubt():
     result = judge_run(*parts, breaks=[stale_reads()], checkers=[Durability()])
     verdicts = tuple(verdict for verdict in result.verdicts if verdict.role == "guarantee")
     assert [verdict.answer for verdict in verdicts] == ["invalid", "unknown"]
-    assert decide_rest(replace(result, verdicts=verdicts)).outcome == "valid"
+    assert decide(verdicts, result.findings).without_expected.outcome == "valid"
 
 
 @pytest.mark.parametrize("kind", ["corrupt", "disk-lying-fsync"])
 def test_a_wrong_answer_is_not_promised_after_a_fault_that_voids_promises_but_is_before(kind):
     after = judge_run(fault(kind), STALE_READ)
     assert after.outcome == "untested"
-    assert f"no system promises anything after {kind}-1" in after.headline
+    assert f"no system promises anything after {kind}-1" in after.reason
     assert list_bugs(judge_run(STALE_READ, fault(kind))) == ["stale-read"]
 
 

@@ -5,14 +5,12 @@ import pytest
 from splitbrain.base import deadline
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.recheck import TOO_LONG
-from splitbrain.harness.judging.verifying import verify_certificates
+from splitbrain.harness.judging.verifying import verify_verdicts
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
-from splitbrain.verdicts.result import Counts, Result
 from splitbrain.verdicts.verdict import Verdict
 
 HISTORY = History(Header(), [Op(index=index, process=index, type="invoke", f="read") for index in range(100)])
-RESULT = Result("valid", "It held.", "a file", Counts(100, 0, 0, 0), (Verdict("slow", "valid"),))
 NOT_RECHECKED = f"not re-checked: {TOO_LONG}"
 
 
@@ -44,6 +42,6 @@ def test_a_verifier_of_all_or_nothing_starts_only_if_it_can_finish_and_may_then_
 ):
     checker = SlowVerifier(events_per_s, needs_s)
     monkeypatch.setattr(deadline, "now_ns", lambda: checker.now_ns)
-    [verdict] = verify_certificates(HISTORY, RESULT, [checker], Budget(60), verify).verdicts
+    [verdict] = verify_verdicts(HISTORY, [Verdict("slow", "valid")], [checker], Budget(60), verify)
     assert (checker.now_ns > 0) is is_started
     assert verdict.not_rechecked == missing

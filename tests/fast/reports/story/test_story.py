@@ -12,13 +12,15 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Sequential
-from splitbrain.harness.judging.findings import with_findings
+from splitbrain.harness.judging.exemptions import CheckedRun
+from splitbrain.harness.judging.findings import explain_symptoms, list_findings
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.suites import suite_of
 from splitbrain.history import Header, History
-from splitbrain.history.faults import fault_windows
+from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.servers import KILLED_TO_LIFT, Limit, Overrun
+from splitbrain.plan import Plan
 from splitbrain.promises.explain import RunPromises
 from splitbrain.promises.table import Break, PromiseTable, stale_reads
 from splitbrain.reports.story import Story, StorySources, build_story
@@ -38,6 +40,16 @@ from tests.support.made_runs import MS, SECOND
 
 Operation = tuple[int, str, Any, Any, str]
 """Process, function, argument, result, outcome."""
+
+
+def with_findings(result, promises):
+    """Explain the findings of a result by these promises, as if its faults had all begun with the run."""
+    faults = [FaultWindow(fault.fault, fault.kind) for fault in result.faults]
+    run = CheckedRun(
+        plan=Plan(), history=History(Header(), ()), faults=faults, verdicts=result.verdicts, promises=promises
+    )
+    findings = tuple(list_findings(run))
+    return msgspec.structs.replace(result, findings=findings, symptoms=tuple(explain_symptoms(run, findings)))
 
 
 def make_history(model: str, operations: Sequence[Operation], key: str | None = "x", **header: Any) -> History:
@@ -604,7 +616,7 @@ def test_no_cause_is_named_that_the_example_contradicts() -> None:
 
 def test_a_story_names_every_kill_that_nobody_planned() -> None:
     limit = Limit(name="stop", seconds=2, kind="set")
-    slow_stops = [Overrun.of_stop(limit, node) for node in ("n1", "n2", "n1")]
+    slow_stops = [Overrun.of_stop(limit, node, at_s=1) for node in ("n1", "n2", "n1")]
     remount = FaultEvidence(
         fault="disk-read-only-1",
         kind="disk-read-only",

@@ -85,9 +85,9 @@ def test_a_kill_at_a_limit_that_nobody_set_is_not_held_against_the_server(tmp_pa
     }
     finished = execute(resolve(buggy), tmp_path)
     assert finished.result.outcome == "violation"
-    servers = Servers(exits=(), states={}, overruns=(Overrun.of_stop(lifecycle.stop, "n1"),), events=0)
+    servers = Servers(exits=(), states={}, overruns=(Overrun.of_stop(lifecycle.stop, "n1", at_s=0),), events=0)
     result = judge(finished.history, finished.test.checkers, Budget(60), RunFacts(finished.test.plan, servers))
-    invalid = [verdict.checker for verdict in result.verdicts if verdict.answer == "invalid"]
+    invalid = [finding.checker for finding in result.findings if not finding.is_unclear]
     assert result.outcome == outcome
     assert sorted({name if name == "servers" else "anomalies" for name in invalid}) == culprits
     assert ("Raise --stop-limit" in result.reason) == (outcome == "untested")

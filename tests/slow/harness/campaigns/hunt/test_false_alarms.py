@@ -7,6 +7,7 @@ from splitbrain.harness.campaigns.hunt.rounds import PROBLEMS_MAX, Round
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.health import evidence
+from splitbrain.verdicts.hunt import NOT_RECOVERED
 from splitbrain.verdicts.result import Gap
 from tests.support.campaigns import make_here, workers_here
 from tests.support.torture import some_and_many
@@ -54,7 +55,7 @@ def test_a_round_tells_the_hunt_whether_its_cluster_recovered(is_tolerated, monk
     plan, _ = Swarm(FIELDS).draw(1, length_s=3.2)
     no_room = frozenset(map(str, range(PROBLEMS_MAX)))
     result = make_here(Round(name="store", plan=plan, problems=no_room))
-    assert result.facts.has_recovered == is_tolerated
+    assert (result.facts.problem and result.facts.problem.outcome) == (None if is_tolerated else NOT_RECOVERED)
     assert result.is_worth_keeping == (not is_tolerated)
     assert result.reason.startswith(gap.detail) == (not is_tolerated)
 

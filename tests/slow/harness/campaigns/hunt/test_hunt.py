@@ -20,6 +20,7 @@ from splitbrain.harness.campaigns.hunt.campaign import LAG, Hunt, HuntOptions
 from splitbrain.harness.campaigns.hunt.rounds import (
     PROBLEMS_MAX,
     BrokenPromise,
+    Problem,
     Round,
     RoundFacts,
     describe_effective_crashes,
@@ -37,6 +38,7 @@ from splitbrain.history.profile import Profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import FileOperation, PlannedFault, Trigger
 from splitbrain.reports.terminal.hunt import format_summary
+from splitbrain.verdicts.hunt import NOT_RECOVERED
 from tests.support.campaigns import make_cases_here, make_here, workers_here
 
 STORE = {"nodes": 3, "seed": 1}
@@ -312,7 +314,10 @@ def test_a_hunt_in_which_no_fault_took_effect_is_untested_unless_it_has_none(tmp
 
 
 def test_a_hunt_names_the_limits_that_all_its_valid_rounds_had(tmp_path):
-    limits = {1: ("n1 and n2 did not answer the audit.", "No read was slow."), 2: ("n3 did not answer the audit.",)}
+    limits = {
+        1: {"audit": "n1 and n2 did not answer the audit.", "reads": "No read was slow."},
+        2: {"audit": "n3 did not answer the audit."},
+    }
     results = {
         number: CaseResult(outcome="valid", is_decided=True, facts=RoundFacts(operations=9, faults=1, limits=sentences))
         for number, sentences in limits.items()
@@ -328,7 +333,7 @@ def test_one_cluster_that_did_not_recover_is_kept_and_the_hunt_is_not_valid(outc
         number: CaseResult(outcome="untested", reason="x" * number, is_worth_keeping=True)
         for number in range(1, PROBLEMS_MAX + 1)
     }
-    facts = RoundFacts(has_recovered=False)
+    facts = RoundFacts(problem=Problem(NOT_RECOVERED, "final_reads"))
     results[30] = CaseResult(outcome=outcome, reason="It is dead.", facts=facts, is_worth_keeping=True)
     hunt = Hunt(STORE, HuntOptions(rounds=30))
     report = run_hunt(hunt, results, tmp_path)

@@ -1,0 +1,146 @@
+"""Lists the exemptions for what the checkers found in a run. A new one is one function, and one row in `SOURCES`.
+
+There is one rule about time: an exemption covers the anomalies that are proven while it lasts. An anomaly is proven
+only at the end of the history, unless it has a `proven_ns`. Its own operations do not settle that, because its proof
+may rest on later ones. `early_proofs.py` finds those that need nothing later.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import TYPE_CHECKING, Final
+
+from splitbrain.harness.health import replicas
+from splitbrain.harness.health.exemptions import END_OF_RUN, Exemption, may_stay_down, to_ns
+from splitbrain.harness.health.log_pattern import LOG_PATTERN
+from splitbrain.history import History
+from splitbrain.history.faults import FaultWindow
+from splitbrain.history.servers import STABILITY, Servers
+from splitbrain.promises.explain import Explanation, RunPromises
+from splitbrain.verdicts.anomalies import count_findings, number_anomalies
+from splitbrain.verdicts.guarantees import EVENTUAL
+from splitbrain.verdicts.result import Finding
+from splitbrain.verdicts.verdict import Anomaly, Verdict
+
+if TYPE_CHECKING:
+    from splitbrain.plan import Plan
+
+
+@dataclass(frozen=True, kw_only=True)
+class CheckedRun:
+    """A run with its verified verdicts: all that a source of exemptions may read.
+
+    Attributes:
+        servers: What the harness saw of the servers; None if that is missing.
+        promises: What the system guarantees with the run's settings; None if it does not say.
+    """
+
+    plan: Plan
+    history: History
+    faults: Sequence[FaultWindow]
+    verdicts: Sequence[Verdict]
+    servers: Servers | None = None
+    promises: RunPromises | None = None
+
+    @cached_property
+    def anomalies(self) -> list[Anomaly]:
+        return [each.anomaly for each in number_anomalies(self.verdicts) if each.verdict.answer == "invalid"]
+
+    @cached_property
+    def exemptions(self) -> list[Exemption]:
+        return [exemption for source in SOURCES for exemption in source(self)]
+
+    def list_covering(self, anomaly: Anomaly) -> list[Exemption]:
+        """List the exemptions that cover an anomaly. It counts if there is none."""
+        proven_ns = self.find_proven_ns(anomaly)
+        return [exemption for exemption in self.exemptions if exemption.covers(anomaly.name, anomaly.key, proven_ns)]
+
+    def find_proven_ns(self, anomaly: Anomaly) -> float:
+        """Return the time by which an anomaly is proven. One that clients saw needs nothing after their last event."""
+        if anomaly.proven_ns is not None:
+            return anomaly.proven_ns
+        return self._last_client_event_ns if anomaly.ops else END_OF_RUN
+
+    def explain(self, finding: Finding, at_ns: float = END_OF_RUN) -> Explanation | None:
+        """Say whether the system rules out a finding under the faults up to a time; None if it does not say."""
+        if self.promises is None:
+            return None
+        # A fault without evidence may have struck all the same.
+        begun = {fault.kind: fault.facts for fault in self.faults if fault.start_ns <= at_ns}
+        return self.promises.explain_anomaly(self.promises.match_faults(begun), finding.kind, finding.guarantees)
+
+    @cached_property
+    def _last_client_event_ns(self) -> int:
+        operations = self.history.operations
+        return int(max(operations.invoke_ns.max(initial=0), operations.response_ns.max(initial=0)))
+
+
+def _weak_settings(run: CheckedRun) -> Iterator[Exemption]:
+    """What the table of guarantees gives up is expected: from the start, or from the first fault that it needs."""
+    first_starts_ns = {fault.kind: fault.start_ns for fault in reversed(run.faults)}
+    for finding in count_findings(run.verdicts):
+        in_the_end = run.explain(finding)
+        if in_the_end is None or in_the_end.promised:
+            continue
+        for time_ns in sorted({0, *first_starts_ns.values()}):
+            explanation = run.explain(finding, time_ns)
+            if explanation is None or not explanation.promised:
+                yield Exemption(reason=in_the_end.reason, kinds=(finding.kind.name,), from_ns=time_ns)
+                break
+
+
+def _voiding_faults(run: CheckedRun) -> Iterator[Exemption]:
+    """Such a fault is a disk that lies, or a damaged file."""
+    for fault in run.faults:
+        if fault.facts.voids_promises:
+            reason = f"no system promises anything after {fault.id}"
+            yield Exemption(reason=reason, effect="unclear", from_ns=fault.start_ns)
+
+
+def _unplanned_kills(run: CheckedRun) -> Iterator[Exemption]:
+    """We killed a server only because it took longer to stop than we wait by default. That explains no crash."""
+    kinds = {anomaly.name for anomaly in run.anomalies if anomaly.guarantee not in (STABILITY, LOG_PATTERN)}
+    for stop in [] if run.servers is None else run.servers.find_overruns("stop"):
+        if stop.limit.kind == "default":
+            reason = f"{stop.node} was killed while it shut down, which may be the cause"
+            yield Exemption(reason=reason, effect="unclear", kinds=kinds, from_ns=to_ns(stop.at_s))
+
+
+def _lost_majority(run: CheckedRun) -> Iterator[Exemption]:
+    """No limit on availability holds in a cluster of which half the nodes may stay down."""
+    exits = () if run.servers is None else run.servers.exits or ()
+    down = [node for node in run.plan.node_names() if may_stay_down(node, run.faults, exits)]
+    if 2 * len(down) >= run.plan.nodes:
+        kinds = {anomaly.name for anomaly in run.anomalies if anomaly.guarantee == "availability"}
+        yield Exemption(reason=f"{', '.join(down)} may stop after what the faults did", effect="unclear", kinds=kinds)
+
+
+def _differing_replicas(run: CheckedRun) -> Iterator[Exemption]:
+    """The final reads may all have reached a replica that lacks a write. That is the audit's finding, not a loss."""
+    kinds = {kind.name for verdict in run.verdicts for kind in verdict.kinds if kind.is_lost_write}
+    losses = [anomaly for anomaly in run.anomalies if anomaly.name in kinds]
+    if run.servers is not None and (keys := replicas.list_disputed_keys(losses, run.history, run.servers)):
+        reason = "another replica still has writes that the final reads lack"
+        yield Exemption(reason=reason, effect="unclear", kinds=kinds, keys=keys)
+
+
+def _lagging_replicas(run: CheckedRun) -> Iterator[Exemption]:
+    """Final reads do not show that nodes never converge, if they began while replicas may only have been slow."""
+    if run.servers is not None and replicas.may_be_lagging(run.servers, run.faults):
+        verdicts = [verdict for verdict in run.verdicts if EVENTUAL in verdict.guarantees]
+        kinds = {kind.name for verdict in verdicts for kind in verdict.kinds if kind.cause == "stale read"}
+        reason = "the replicas may need longer to converge: raise --recovery-limit"
+        yield Exemption(reason=reason, effect="unclear", kinds=kinds)
+
+
+SOURCES: Final[Sequence[Callable[[CheckedRun], Iterator[Exemption]]]] = (
+    _weak_settings,
+    _voiding_faults,
+    _unplanned_kills,
+    _lost_majority,
+    _differing_replicas,
+    _lagging_replicas,
+)
+"""Their order is irrelevant."""
