@@ -37,7 +37,7 @@ from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess, ac
 from splitbrain.checkers.certificates.events import NEVER, group, json_of
 from splitbrain.history import History
 from splitbrain.history.faults import fault_windows
-from splitbrain.history.op import NEMESIS, READS_CUT
+from splitbrain.history.op import NEMESIS, OBSERVATIONS, READS_CUT
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 NODE_CHANGES_MIN: Final = 10
@@ -71,7 +71,7 @@ def _find_main_phase_end(history: History) -> int:
         return NEVER
     end = -1
     for event in history.events:
-        if event.f != READS_CUT and (event.process == NEMESIS or event.f != "read"):
+        if event.f != READS_CUT and event.f not in OBSERVATIONS and (event.process == NEMESIS or event.f != "read"):
             end = max(end, event.index)
     return end
 
@@ -281,7 +281,8 @@ def _is_by_leader(history: History, read: TracedAccess, acknowledged: Sequence[T
     `acknowledged` has the writes of all keys, sorted by response.
     """
     node = history.events[read.response].node
-    last_fault = max((event.index for event in history.fault_events if event.index < read.response), default=-1)
+    fault_events = (event for event in history.fault_events if event.f not in OBSERVATIONS)
+    last_fault = max((event.index for event in fault_events if event.index < read.response), default=-1)
     count = bisect_left(acknowledged, read.invoke, key=lambda write: write.response)
     last_invoke = -1  # of the node's writes that ended before the read began
     for position in reversed(range(count)):

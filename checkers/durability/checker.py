@@ -60,7 +60,7 @@ from splitbrain.checkers.core.wording import format_key, format_plain, format_ve
 from splitbrain.checkers.durability.missed_writes import KeyAccess, MissedWrite, MissedWrites, Rank, Sighting
 from splitbrain.history import History, Operations
 from splitbrain.history.faults import fault_windows
-from splitbrain.history.op import FINAL_READS, READS_CUT, Version
+from splitbrain.history.op import FINAL_READS, OBSERVATIONS, READS_CUT, Version
 from splitbrain.history.operations import FAIL, INFO, NEVER, OK
 from splitbrain.verdicts.verdict import MISSED_WRITES, Anomaly, Verdict
 
@@ -353,7 +353,7 @@ def _find_final_reads(history: History) -> tuple[int, str]:
     may_write = operations.f != read_code
     write_events = (operations.invoke[may_write], operations.completion[may_write])
     last_write = max(int(events.max(initial=-1)) for events in write_events)
-    fault_events = [op for op in history.fault_events if op.f != READS_CUT]
+    fault_events = [op for op in history.fault_events if op.f != READS_CUT and op.f not in OBSERVATIONS]
     last_fault_event = max((op.index for op in fault_events), default=-1)
     start = max(last_write, last_fault_event) + 1
 

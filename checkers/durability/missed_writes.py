@@ -15,7 +15,7 @@ import numpy.typing as npt
 from splitbrain.checkers.core.json_values import Token
 from splitbrain.history import History
 from splitbrain.history.faults import fault_windows
-from splitbrain.history.op import Version
+from splitbrain.history.op import OBSERVATIONS, Version
 from splitbrain.history.operations import OK
 
 Rank = tuple[int, int]
@@ -183,7 +183,7 @@ class MissedWrites:
 
     @cached_property
     def _fault_indexes(self) -> list[int]:
-        return [op.index for op in self._history.fault_events]
+        return [op.index for op in self._history.fault_events if op.f not in OBSERVATIONS]
 
     @cached_property
     def _leaders_after_writes(self) -> tuple[list[int], list[Leadership]]:

@@ -2,7 +2,7 @@
 
     store/<system>-<workload>/<utc time>-<id>/
         plan.json  history.jsonl  verdict.json  story.json  report.html  junit.xml  log.jsonl  nodes/<node>/…
-        servers.json (exits, states and leaders)  faults.json (what each kind of fault does)
+        faults.json (what each kind of fault does)
         certificates/  product.json (version and image of a product)  clients.log (what client libraries logged)
     store/<system>-<workload>/latest and store/latest link to the newest.
 
@@ -164,6 +164,10 @@ class Run:
         self.write("plan.json", plan.to_json())
         with contextlib.suppress(UsageError):  # a plan that cannot be read back cannot be shrunk either
             trust.remember(self.plan())
+
+    def write_json(self, name: str, value: object) -> None:
+        """Write a value as indented JSON, as `write` does."""
+        self.write(name, msgspec.json.format(msgspec.json.encode(value), indent=2) + b"\n")
 
     def write(self, name: str, content: bytes, *, is_external: bool = False) -> Path:
         """Write a file atomically and without secrets. A link of that name is replaced, not followed.

@@ -17,10 +17,10 @@ from splitbrain.base import clock, output, redaction, shutdown, system_files
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, MistakeInPlanError, WorkerContext
 from splitbrain.harness.runs.audit import limit_final_audit_s
-from splitbrain.harness.runs.controller import DEADLINES_S
+from splitbrain.harness.runs.deadlines import DEADLINES_S
 from splitbrain.harness.runs.observer import Observer
+from splitbrain.harness.runs.probes import SILENCE_S
 from splitbrain.harness.runs.processor_limit import estimate_cost_s
-from splitbrain.harness.runs.quiet_period import SILENCE_S
 from splitbrain.harness.runs.resolve import enter_namespace, find_system
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
@@ -57,6 +57,8 @@ def compute_hard_limit(case: Case[Any], phase: str) -> HardLimit:
     elif phase == "quiet":
         lifecycle = find_system(plan.system).lifecycle.with_options(plan.options)
         seconds = plan.quiet_s + SILENCE_S + plan.op_timeout_s + limit_final_audit_s(lifecycle, plan.nodes)
+    elif phase == "confirm":
+        seconds = SLOW_PHASE_S + find_system(plan.system).lifecycle.with_options(plan.options).grace_s
     else:
         seconds = DEADLINES_S.get(phase, SLOW_PHASE_S)
     return HardLimit(phase, seconds + _sum_up_limits_s(plan) + GRACE_S)

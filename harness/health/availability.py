@@ -7,6 +7,7 @@ Measures, with the units in their names:
                                      least OUTAGE_S
     failover_s_p50, _max             from the injection of a fault to the first success of an operation begun after it
     recovery_s_p50, _max             from the lifting of a fault to the first success of an operation begun after it
+    reads_recovery_s_max, writes_…   from the healing of a fault until these are back at their baseline (`baseline.py`)
 
 Periods are defined as in `statistics`. The certificate lists them, and for every fault:
 
@@ -17,6 +18,7 @@ Periods are defined as in `statistics`. The certificate lists them, and for ever
 
 Nothing is violated unless a limit is given: `ok_share_min`, `recovery_s_max` or `unavailable_s_max`. A recovery is too
 slow if clients send operations without success for longer than the limit, while no other fault is active.
+The last two limits also apply to reads and to writes separately.
 
     start-kill ... stop-kill at 3.0 s, read invoked 3.1 s → ok 3.2 s          recovery 0.2 s
 
@@ -41,6 +43,16 @@ from splitbrain.checkers.core.calls import iterate_calls
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import record_anomaly
+from splitbrain.harness.health.baseline import list_outages
+from splitbrain.harness.health.exemptions import may_stay_down
+from splitbrain.harness.health.recovery_times import (
+    FaultRecovery,
+    collect_workload_series,
+    describe_longest,
+    find_longest,
+    find_next_fault_ns,
+    list_recovery_times,
+)
 from splitbrain.harness.health.statistics import (
     OUTAGE_S,
     Times,
@@ -51,8 +63,8 @@ from splitbrain.harness.health.statistics import (
 )
 from splitbrain.history import History
 from splitbrain.history.faults import FaultWindow, fault_windows
-from splitbrain.history.op import NOT_WELL
 from splitbrain.history.operations import NEVER, OK, Operations
+from splitbrain.history.servers import find_unready, read_servers
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 LISTED_MAX: Final = 1000
@@ -142,16 +154,19 @@ class Availability:
             if times_s:
                 measures[f"{name}_p50"] = times_s[(len(times_s) - 1) // 2]
                 measures[f"{name}_max"] = times_s[-1]
+        servers = read_servers(history.fault_events)
+        times = list_recovery_times(history, windows, () if servers is None else servers.probes)
+        measures |= {f"{each.access}_recovery_s_max": each.seconds for each in find_longest(times)}
 
         anomalies = [
             *self._check_success_share(history, measures["ok_share"]),
-            *self._check_outages(unserved),
-            *self._check_recoveries(history, windows, per_fault),
+            *(self._check_outages(unserved) or self._check_partial_outages(history)),
+            *(self._check_recoveries(history, windows, per_fault) or self._check_partial_recoveries(times, windows)),
         ]
         verdict = Verdict(
             checker=self.info.name,
             answer="invalid" if anomalies else "valid",
-            summary=_summarize(measures, len(windows)),
+            summary=_summarize(measures, len(windows), times),
             counts={
                 "bounds": self._count_limits(),
                 "faults": len(windows),
@@ -195,6 +210,40 @@ class Availability:
         )
         return [anomaly]
 
+    def _check_partial_outages(self, history: History) -> list[Anomaly]:
+        """Find the longest outage of only the reads, and of only the writes."""
+        limit_s = self.unavailable_s_max
+        if limit_s is None:
+            return []
+        busy_periods = find_busy_periods(history)
+        anomalies = []
+        for access, series in collect_workload_series(history).items():
+            outages = [
+                (_measure_busy_s(busy_periods, round(start_s * 1e9), end_s * 1e9), start_s)
+                for start_s, end_s in list_outages(series)
+                if end_s - start_s > limit_s
+            ]
+            length_s, start_s = max(outages, default=(0.0, 0.0))
+            if length_s > limit_s:
+                sentence = f"From {start_s:.2f} s on, {access} were unavailable for {length_s:.2f} s"
+                anomalies.append(Anomaly("long-outage", "availability", f"{sentence}; the limit is {limit_s:g} s."))
+        return anomalies
+
+    def _check_partial_recoveries(
+        self, times: Sequence[FaultRecovery], windows: Sequence[FaultWindow]
+    ) -> list[Anomaly]:
+        """Find where reads or writes returned to their baseline too late. Without all its nodes, no cluster has to."""
+        limit_s = self.recovery_s_max
+        if limit_s is None:
+            return []
+        losses_ns = [each.start_ns for each in windows if any(may_stay_down(node, [each]) for node in each.nodes)]
+        intact_until_ns = min(losses_ns, default=math.inf)
+        return [
+            Anomaly("slow-recovery", TIMELY, f"{each.describe()}; the limit is {limit_s:g} s.")
+            for each in times
+            if each.seconds > limit_s and each.fault.lifting_ns < intact_until_ns
+        ]
+
     def _check_recoveries(
         self, history: History, windows: Sequence[FaultWindow], per_fault: Sequence[dict[str, Any]]
     ) -> list[Anomaly]:
@@ -205,7 +254,7 @@ class Availability:
         gave_up_ns = _find_give_up_ns(history)
         anomalies = []
         for window, measured in zip(windows, per_fault, strict=False):
-            next_fault_ns = _find_next_fault_ns(window, windows)
+            next_fault_ns = find_next_fault_ns(window, windows)
             if window.stop_ns is None or next_fault_ns is None:
                 continue
             recovery_s = measured["recovery_s"]
@@ -237,10 +286,8 @@ class Availability:
 
 def _find_give_up_ns(history: History) -> int:
     """Find when the run gave up waiting for the system to recover; -1 if it recovered in time."""
-    for op in history.fault_events:
-        if op.f == NOT_WELL:
-            return op.time or -1
-    return -1
+    unready = find_unready(history.fault_events)
+    return -1 if unready is None else unready.time or -1
 
 
 def _measure_success_shares(operations: Operations, windows: Sequence[FaultWindow]) -> dict[str, float]:
@@ -304,22 +351,6 @@ def measure_faults(history: History, windows: Sequence[FaultWindow]) -> list[dic
     return per_fault
 
 
-def _find_next_fault_ns(window: FaultWindow, windows: Sequence[FaultWindow]) -> float | None:
-    """Find when the next fault began after this one was lifted, or infinity.
-
-    Returns None if it was not lifted, or another fault was still active then.
-    """
-    lifted_ns = window.stop_ns
-    if lifted_ns is None:
-        return None
-    next_start_ns = math.inf
-    for other in windows:
-        was_over = other.stop_ns is not None and other.stop_ns <= lifted_ns
-        if not was_over:
-            next_start_ns = min(next_start_ns, other.start_ns)
-    return next_start_ns if next_start_ns > lifted_ns else None
-
-
 def _measure_busy_s(busy_periods: Sequence[tuple[int, int]], start_ns: int, stop_ns: float) -> float:
     """Measure for how many seconds clients were sending operations between two moments."""
     overlaps_ns = [min(stop_ns, end) - max(start_ns, start) for start, end in busy_periods]
@@ -351,12 +382,14 @@ def _measure_dip(successes_ns: Times, start_ns: int, stop_ns: int) -> float | No
     return max(0.0, 1 - rate_during / rate_before)
 
 
-def _summarize(measures: dict[str, float], fault_count: int) -> str:
+def _summarize(measures: dict[str, float], fault_count: int, times: Sequence[FaultRecovery]) -> str:
     text = f"{100 * measures['ok_share']:.1f} % of operations succeeded"
     if "ok_share_in_faults" in measures:
         text += f", {100 * measures['ok_share_in_faults']:.1f} % during the {format_count(fault_count, 'fault')}"
     if "unavailable_s_max" in measures:
         text += f". Longest outage: {measures['unavailable_s_max']:.2f} s"
+    if times:
+        return f"{text}. {describe_longest(times)}"
     if "recovery_s_max" in measures:
         text += f". Slowest recovery: {measures['recovery_s_max']:.2f} s"
     return text + "."

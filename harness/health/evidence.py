@@ -3,7 +3,7 @@
     claims = weigh_claims(RecordedRun(history, plan, servers))
 
 "The guarantees held" means something only if other claims are true as well: that clients were served, that the faults
-took effect, that the cluster recovered. `NEEDS`, at the end of this file, lists the functions that check each claim.
+took effect, that the cluster recovered. `REQUIREMENTS`, at the end, lists the functions that check each claim.
 Each yields a `Gap` for the evidence that it does not find. Those named `_need_…` can yield gaps that make the run
 untested, unless a checker found a violation. Those named `_note_…` yield only tolerated gaps, which reports list under
 "limits", as something that a valid run did not test.
@@ -15,13 +15,9 @@ Limits: a fault that left no trace in the product counts as long as its evidence
 
 from __future__ import annotations
 
-import math
-import re
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass, field
-from functools import cached_property, partial
-from itertools import pairwise
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 import numpy as np
@@ -30,33 +26,27 @@ from msgspec.structs import replace
 
 from splitbrain.base.words import format_count
 from splitbrain.checkers.core.wording import format_times
-from splitbrain.harness.health import refusals, replicas
-from splitbrain.harness.health.coverage import FIX_ERRORS, Activity, count_errors
-from splitbrain.harness.health.exemptions import find_excuse, may_stay_down
-from splitbrain.harness.health.exits import (
-    describe_exit,
-    describe_exit_status,
-    may_be_slow,
+from splitbrain.harness.health import replicas
+from splitbrain.harness.health.coverage import FIX_ERRORS, Activity
+from splitbrain.harness.health.exemptions import find_excuse
+from splitbrain.harness.health.exits import describe_exit_status
+from splitbrain.harness.health.recorded_run import (
+    ADVICE_RERUN,
+    FINAL_READ_FUNCTIONS,
+    HOPS,
+    PATIENCE_S,
+    Need,
+    RecordedRun,
+    Requirement,
+    get_stop_index,
 )
+from splitbrain.harness.health.recovery import RECOVERED, advise_on_limit
 from splitbrain.harness.health.statistics import OUTAGE_S
-from splitbrain.history import History, Operations
 from splitbrain.history.answers import MALFORMED
-from splitbrain.history.fault_effects import assess_faults
 from splitbrain.history.faults import WITHOUT_PROOF, FaultWindow
-from splitbrain.history.final_answers import (
-    HARMLESS_READS,
-    FinalAnswers,
-    find_final_answers,
-    find_lapsed,
-    served_side_by_side,
-)
-from splitbrain.history.functions import CONSUMER_FUNCTIONS, WRITES
-from splitbrain.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL, Op
-from splitbrain.history.operations import INFO, NEVER, OK
-from splitbrain.history.profile import INFERRED, learn_profile, list_sightings, read_shard_leaders
-from splitbrain.history.servers import FILE, RUNNING, Limit, ServerExit, Servers
-from splitbrain.history.upgrades import NodeUpgrade, find_upgrades
-from splitbrain.plan import Plan
+from splitbrain.history.op import LEADER_SEEN
+from splitbrain.history.operations import OK
+from splitbrain.history.profile import INFERRED, learn_profile
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.guarantees import OF_SESSIONS, TRANSACTIONS
 from splitbrain.verdicts.result import Claim, Gap
@@ -73,181 +63,11 @@ COMEBACKS_MIN: Final = 3
 """It may be down for longer if it came back so often, and served `SUCCESSES_MIN` operations each time."""
 DOWN_LAST_SHARE_MAX: Final = 0.5
 """The largest share of that time for an outage that lasts until the end and exceeds `PATIENCE_S`."""
-PATIENCE_S: Final = 10.0
-"""How long an outage may last at the end of a run, or during faults that spare a majority."""
 UNPROVEN_SHARE_MAX: Final = 0.1
 """The share of faults that may lack evidence: overlapping faults can hide each other's."""
-SHUT_OUT_MIN: Final = 5
-"""How many operations must go wrong at the nodes of one version before they count as shut out by the other."""
-FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
-"""Operations that must succeed among the final reads. Others may be refused, as when a queue is empty."""
-TIMEOUT: Final = re.compile("timeout|timed out", re.IGNORECASE)
 ADVICE_MILDER_FAULTS: Final = "Try a shorter --duration, a longer --interval, or another --target."
 ADVICE_LONGER_FAULTS: Final = "Raise --duration, and check that the servers use what the fault breaks."
-ADVICE_RERUN: Final = "Run it again and let it finish."
-ADVICE_LOOK_OR_WAIT: Final = "Look at the servers' logs, or raise --quiet-period."
 NO_FAILOVER: Final = "no change of leader was tested"
-HOPS: Final = {"read-your-writes": "write", "monotonic-reads": "read"}
-"""A read tests such a guarantee across replicas if it follows this operation of its session on another node."""
-UNKNOWN_NODE: Final = 0
-"""The code in `Operations.node` of an operation whose client does not say which node answered."""
-
-Rows = npt.NDArray[np.bool_]
-"""A mask of shape (operations,), such as [True, False, True] for the first and the third operation."""
-
-
-@dataclass(frozen=True)
-class RecordedRun:
-    """What was recorded for a run, and what was expected of it.
-
-    Attributes:
-        servers: What the harness saw of the servers; None if that is missing or damaged.
-        unread_logs: The nodes whose log could not be read.
-        checked: The guarantees whose checkers decide the outcome.
-        untested_promises: The declared promises that no checker judged, each with the options that would test it.
-        caveats: The `caveat` of each checker that found the history valid, and has one.
-    """
-
-    history: History
-    plan: Plan
-    servers: Servers | None
-    unread_logs: Sequence[str] = ()
-    checked: Set[str] = frozenset()
-    untested_promises: Mapping[str, str] = field(default_factory=dict)
-    caveats: Sequence[str] = ()
-
-    @property
-    def operations(self) -> Operations:
-        return self.history.operations
-
-    @property
-    def exits(self) -> Sequence[ServerExit]:
-        if self.servers is None:
-            return ()
-        return self.servers.exits or ()
-
-    @property
-    def only_leader_answers(self) -> bool:
-        """Whether the system declares that followers never answer clients."""
-        return self.servers is not None and self.servers.only_leader_answers
-
-    @cached_property
-    def faults(self) -> list[FaultWindow]:
-        return assess_faults(self.history, self.exits)
-
-    @cached_property
-    def may_stay_down(self) -> set[str]:
-        """The nodes that need not serve at the end, because of what a fault did to them."""
-        return {node for node in self.plan.node_names() if may_stay_down(node, self.faults, self.exits)}
-
-    @cached_property
-    def upgrades(self) -> dict[str, NodeUpgrade]:
-        return find_upgrades(self.history.fault_events)
-
-    @cached_property
-    def final(self) -> Rows:
-        """The final reads."""
-        marker = self.find_marker(FINAL_READS)
-        if marker is None:
-            return np.zeros(len(self.operations), dtype=bool)
-        return self.operations.invoke > marker
-
-    @cached_property
-    def final_answers(self) -> FinalAnswers:
-        return find_final_answers(self.history.events)
-
-    @cached_property
-    def need_a_server(self) -> Rows:
-        """The operations that cannot succeed without a server."""
-        consumer_codes = [code for code, f in enumerate(self.operations.fs) if f in CONSUMER_FUNCTIONS]
-        return ~np.isin(self.operations.f, consumer_codes)
-
-    @cached_property
-    def served(self) -> Rows:
-        """The operations that succeeded and needed a server."""
-        served: Rows = (self.operations.status == OK) & self.need_a_server
-        return served
-
-    @cached_property
-    def during_faults(self) -> int:
-        """How many operations ran while a fault may have been active."""
-        operations = self.operations
-        history_end = len(self.history.events)
-        ends = np.where(operations.completion < 0, history_end, operations.completion)
-        overlaps = np.zeros(len(operations), dtype=bool)
-        for fault in self.faults:
-            overlaps |= (operations.invoke <= _get_stop_index(fault)) & (ends >= fault.start_index)
-        return int(np.count_nonzero(overlaps))
-
-    @cached_property
-    def sightings(self) -> list[Op]:
-        return list_sightings(self.history.fault_events)
-
-    @cached_property
-    def shard_count(self) -> int:
-        """How many nodes said that they lead side by side; 0 if there were never several."""
-        return max((len(read_shard_leaders(sighting)) for sighting in self.sightings), default=0)
-
-    @property
-    def is_leaderless(self) -> bool:
-        """Whether the system said that no node stands out."""
-        return bool(self.sightings) and self.sightings[-1].value.get("all_lead") is True
-
-    @cached_property
-    def changes_of_leader(self) -> int | None:
-        """A lower bound, from what the system said of itself; None if it never named a leader."""
-        if self.shard_count:
-            shard_leaders = [read_shard_leaders(sighting).keys() for sighting in self.sightings]
-            return sum(len(earlier - later) for earlier, later in pairwise(shard_leaders))
-        polled_leaders = () if self.servers is None else self.servers.leaders
-        leader_count = max(len(polled_leaders), self.count_leaders("status", "log"))
-        if not leader_count:
-            return None
-        generations = self.operations.generation[self.served]
-        generation_count = len(np.unique(generations[generations > 0]))
-        return max(leader_count, generation_count) - 1
-
-    @cached_property
-    def errors(self) -> Counter[str]:
-        return count_errors(self.history)
-
-    @cached_property
-    def malformed_answers(self) -> Counter[str]:
-        """The errors that stand for an answer which did not fit its request."""
-        return Counter({error: count for error, count in self.errors.items() if error.startswith(MALFORMED)})
-
-    @cached_property
-    def hops(self) -> Counter[str]:
-        """For each of `HOPS`, how many reads tested it. The final reads do not count: no replica lags by then."""
-        return _count_hops(self.operations, self.served & ~self.final)
-
-    def count_leaders(self, *sources: str) -> int:
-        """Count the `LEADER_SEEN` events with one of these sources, which are keys of `profile.KNOWN_BY`."""
-        return sum(sighting.value.get("known_by") in sources for sighting in self.sightings)
-
-    def find_marker(self, f: str) -> int | None:
-        """Find the index of the controller's event `f`, such as FINAL_READS."""
-        return next((op.index for op in self.history.fault_events if op.f == f), None)
-
-    def select_node(self, node: str) -> Rows:
-        """Select the operations that this node answered or refused."""
-        codes = [code for code in np.unique(self.operations.node).tolist() if self.operations.names[code] == node]
-        return np.isin(self.operations.node, codes)
-
-    @cached_property
-    def answering(self) -> list[str]:
-        """The nodes that ever answered with a success."""
-        codes = np.unique(self.operations.node[self.served]).tolist()
-        return sorted(str(self.operations.names[code]) for code in codes if code != UNKNOWN_NODE)
-
-
-Need = Callable[[RecordedRun], Iterator[Gap]]
-
-
-def _get_stop_index(fault: FaultWindow) -> int:
-    return NEVER if fault.stop_index is None else fault.stop_index
-
-
 # ── the clients worked ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -293,7 +113,7 @@ def _find_rare_successes(run: RecordedRun) -> Iterator[Gap]:
     operations = run.operations
     undisturbed = np.ones(len(operations), dtype=bool)
     for fault in run.faults:
-        undisturbed &= (operations.invoke < fault.start_index) | (operations.invoke > _get_stop_index(fault))
+        undisturbed &= (operations.invoke < fault.start_index) | (operations.invoke > get_stop_index(fault))
     for code in operations.function_codes():
         f = operations.fs[code]
         tried = (operations.f == code) & ~run.final
@@ -400,7 +220,7 @@ def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[Gap]:
 
 def _spares_a_majority(fault: FaultWindow, run: RecordedRun) -> bool:
     """Whether most nodes were neither hit by this fault nor by another one at the same time, and see one another."""
-    simultaneous = [other for other in run.faults if other.overlaps(fault.start_index, _get_stop_index(fault))]
+    simultaneous = [other for other in run.faults if other.overlaps(fault.start_index, get_stop_index(fault))]
     hit_nodes = {node for other in simultaneous for node in other.nodes}
     has_many_sides = any(len(other.sides) > 2 for other in simultaneous)
     return 2 * len(hit_nodes) < run.plan.nodes and not has_many_sides
@@ -408,7 +228,7 @@ def _spares_a_majority(fault: FaultWindow, run: RecordedRun) -> bool:
 
 def _has_served_during(fault: FaultWindow, run: RecordedRun) -> bool:
     operations = run.operations
-    within_fault = (operations.invoke > fault.start_index) & (operations.completion < _get_stop_index(fault))
+    within_fault = (operations.invoke > fault.start_index) & (operations.completion < get_stop_index(fault))
     return bool(np.any(run.served & within_fault))
 
 
@@ -621,7 +441,8 @@ def _need_several_nodes(run: RecordedRun) -> Iterator[Gap]:
     elif run.only_leader_answers:
         yield Gap(detail, is_tolerated=True, caveat=NO_FAILOVER)
     else:
-        declaration = "--only-leader-answers true" if plan.system == "own" else "`only_leader_answers = True`"
+        has_option = "only_leader_answers" in plan.options
+        declaration = "--only-leader-answers true" if has_option else "`only_leader_answers = True`"
         advice = f"Let the client ask the node that it is told to. If only the leader answers, say so: {declaration}."
         yield Gap(detail, advice)
 
@@ -651,7 +472,7 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
         return
     if run.is_leaderless:
         return
-    if run.changes_of_leader is None and run.faults and run.plan.system == "own":
+    if run.changes_of_leader is None and run.faults and "leader_command" in run.plan.options:
         yield Gap("No change of leader was seen: the leader is unknown (--leader-command).", is_tolerated=True)
     else:
         could_fail_over = any(fault.facts.effect == "cuts" or fault.facts.interrupts for fault in run.faults)
@@ -670,7 +491,7 @@ def _describe_leaders(run: RecordedRun) -> str:
     elif inferred:
         sentences.append(f"The leader probably changed {format_times(inferred)}.")
     if run.find_marker(LEADER_SEEN) is not None:
-        sentences.append(learn_profile(run.history.events).describe())
+        sentences.append(replace(learn_profile(run.history.events), recoveries_s=()).describe())
     return " ".join(sentences)
 
 
@@ -729,245 +550,7 @@ def _describe_hops(guarantee: str, run: RecordedRun) -> str:
     return f"{reads} on another node."
 
 
-def _count_hops(operations: Operations, selected: Rows) -> Counter[str]:
-    hops = Counter[str]()
-    last_write_node: dict[tuple[int, int], int] = {}  # by (session, key)
-    last_read_node: dict[tuple[int, int], int] = {}
-    columns = (operations.session, operations.key, operations.f, operations.node)
-    for session, key, f, node in zip(*(column[selected].tolist() for column in columns), strict=True):
-        if operations.fs[f] == "read":
-            hops["read-your-writes"] += _is_hop(last_write_node.get((session, key)), node)
-            hops["monotonic-reads"] += _is_hop(last_read_node.get((session, key)), node)
-            last_read_node[session, key] = node
-        else:
-            last_write_node[session, key] = node
-    return hops
-
-
-def _is_hop(previous_node: int | None, node: int) -> bool:
-    """Where a system does not say which node answered, every read after an earlier operation counts as a hop."""
-    if previous_node is None:
-        return False
-    return node != previous_node or node == UNKNOWN_NODE
-
-
-# ── every node was upgraded ──────────────────────────────────────────────────────────────────────────────────────────
-
-
-def _need_every_node_upgraded(run: RecordedRun) -> Iterator[Gap]:
-    if not run.plan.upgrade_options:
-        return
-    untouched = []
-    for node in run.plan.node_names():
-        upgrade = run.upgrades.get(node)
-        if upgrade is None or upgrade.started_ns is None:
-            untouched.append(node)
-        elif upgrade.step == "refuted":
-            yield Gap(f"After its upgrade, {node} reported the version {upgrade.new}.", "Check what the image holds.")
-        elif upgrade.step != "confirmed":
-            yield Gap(f"{node} never answered after its upgrade.", "Look at its log.")
-    if untouched:
-        yield Gap(f"The upgrade never reached {', '.join(untouched)}.", "Raise --time-limit.")
-
-
-def _need_service_with_mixed_versions(run: RecordedRun) -> Iterator[Gap]:
-    starts_ns = [upgrade.started_ns for upgrade in run.upgrades.values() if upgrade.started_ns is not None]
-    if len(starts_ns) < 2:
-        return
-    operations = run.operations
-    mixed = (operations.invoke_ns > min(starts_ns)) & (operations.response_ns < max(starts_ns))
-    if not np.any(run.served & mixed):
-        yield Gap("No operation succeeded while the nodes ran different versions.", "Raise --time-limit.")
-    elif _have_nodes_served_side_by_side(run, min(starts_ns)):
-        yield from _find_versions_apart(run)
-
-
-def _have_nodes_served_side_by_side(run: RecordedRun, until_ns: int) -> bool:
-    """If only a leader answers, the answers cannot show whether the versions understand each other."""
-    if run.only_leader_answers:
-        return False
-    rows = run.served & (run.operations.response_ns < until_ns)
-    successes = [run.history.events[index] for index in run.operations.completion[rows].tolist()]
-    return served_side_by_side([op for op in successes if op.node])
-
-
-def _find_versions_apart(run: RecordedRun) -> Iterator[Gap]:
-    """Versions that cannot talk to each other still serve, on the side that has the leader.
-
-    So there must be one stage of the upgrade, between the starts of two nodes, in which both versions serve.
-    """
-    operations = run.operations
-    starts = [(upgrade.started_ns, upgrade.node) for upgrade in run.upgrades.values() if upgrade.started_ns is not None]
-    has_node = operations.node != UNKNOWN_NODE
-    at_new_version = np.zeros(len(operations), dtype=bool)
-    shut_out_version = ""
-    for (begin_ns, node), (end_ns, _) in pairwise(sorted(starts)):
-        at_new_version |= run.select_node(node)
-        in_stage = has_node & (operations.invoke_ns > begin_ns) & (operations.invoke_ns < end_ns)
-        sent_to = {"new": in_stage & at_new_version, "old": in_stage & ~at_new_version}
-        idle_versions = [version for version, rows in sent_to.items() if not np.any(run.served & rows)]
-        if not idle_versions:
-            return
-        if len(idle_versions) == 1:
-            [version] = idle_versions
-            refusal_count = np.count_nonzero(sent_to[version] & _select_undisturbed(run, node))
-            if refusal_count >= SHUT_OUT_MIN:
-                shut_out_version = version
-
-    detail = "The old and the new version never served side by side"
-    if shut_out_version:
-        advice = "Look at the logs: the versions may not understand each other."
-        yield Gap(f"{detail}: without any fault, the nodes of the {shut_out_version} version served nothing.", advice)
-    else:
-        yield Gap(f"{detail}.", is_tolerated=True, caveat="the versions were not seen to work together")
-
-
-def _select_undisturbed(run: RecordedRun, node: str) -> Rows:
-    """The operations that began outside all faults, after this node had come back and before the next one stopped."""
-    invoke_ns = run.operations.invoke_ns
-    back_ns = run.upgrades[node].answered_ns
-    if back_ns is None:
-        return np.zeros(len(invoke_ns), dtype=bool)
-    rows: Rows = invoke_ns > back_ns
-    for upgrade in run.upgrades.values():
-        if upgrade.stopping_ns is not None and upgrade.stopping_ns > back_ns:
-            rows &= invoke_ns < upgrade.stopping_ns
-    for fault in run.faults:
-        stop_ns = fault.stop_ns or math.inf
-        rows &= (invoke_ns < fault.start_ns) | (invoke_ns > stop_ns)
-    return rows
-
-
-def _describe_upgrade(run: RecordedRun) -> str:
-    if not run.plan.upgrade_options:
-        return ""
-    return "Every node was upgraded, and answered afterwards."
-
-
-# ── the cluster recovered ────────────────────────────────────────────────────────────────────────────────────────────
-
-
-def _need_enough_time_to_recover(run: RecordedRun) -> Iterator[Gap]:
-    servers = run.servers
-    if servers is None or servers.recovery is None:
-        return
-    slow = [node for node in servers.states if may_be_slow(node, servers) and node not in run.may_stay_down]
-    if slow:
-        detail = f"{', '.join(slow)} had not come back when the run stopped waiting."
-        yield Gap(detail, _advise_on_limit(servers.recovery))
-    for overrun in servers.find_overruns("recovery"):
-        if overrun.limit.kind != "set":  # else `exits` judges it
-            yield Gap(overrun.detail, _advise_on_limit(overrun.limit))
-
-
-def _advise_on_limit(limit: Limit) -> str:
-    return f"Raise {limit.flag}, or set it to the time that you promise: a server that takes longer is then a finding."
-
-
-def _need_the_whole_history(run: RecordedRun) -> Iterator[Gap]:
-    servers = run.servers
-    recorded = len(run.history.events)
-    if run.find_marker(FINAL_READS) is None:
-        yield Gap("The run ended before the final reads.", ADVICE_RERUN)
-    elif servers is None or servers.events is None:
-        yield Gap("Nothing shows that the run reached its end.", ADVICE_RERUN)
-    elif recorded < servers.events:
-        detail = f"The history has only {recorded:,} of the {servers.events:,} events that were recorded."
-        yield Gap(detail, ADVICE_RERUN)
-
-
-def _need_final_reads(run: RecordedRun) -> Iterator[Gap]:
-    """A final read may be tried several times, and one success is enough."""
-    operations = run.operations
-    tried = set()
-    answered = set()
-    for row in np.flatnonzero(run.final).tolist():
-        if operations.fs[operations.f[row]] in FINAL_READ_FUNCTIONS:
-            request = (int(operations.f[row]), int(operations.key[row]), int(operations.argument[row]))
-            tried.add(request)
-            if operations.status[row] == OK:
-                answered.add(request)
-    failed_count = len(tried - answered)
-    if tried and not answered:
-        yield Gap(f"None of the {failed_count:,} final reads succeeded.", ADVICE_LOOK_OR_WAIT)
-    elif failed_count:
-        yield Gap(f"{failed_count:,} of {len(tried):,} final reads never succeeded.", ADVICE_LOOK_OR_WAIT)
-
-
-def _need_a_healthy_cluster(run: RecordedRun) -> Iterator[Gap]:
-    late = () if run.servers is None else run.servers.late
-    excused = [node for node in run.plan.node_names() if node in run.may_stay_down or node in late]
-    silent = [node for node in _find_silent_nodes(run) if node not in excused]
-    lapsed = []
-    if run.final_answers.serving:
-        lapsed = [node for node in find_lapsed(run.history.events, run.final_answers) if node not in excused]
-
-    if silent:
-        yield Gap(f"{', '.join(silent)} answered none of the final reads, not even with an error.", ADVICE_LOOK_OR_WAIT)
-    elif lapsed:
-        detail = f"{', '.join(lapsed)} served reads before the faults, but none of the final reads."
-        yield Gap(detail, ADVICE_LOOK_OR_WAIT)
-    elif late:
-        yield Gap(f"{', '.join(late)} served again only after the final reads.", is_tolerated=True)
-    elif run.find_marker(NOT_WELL) is not None:
-        if np.any(run.served & run.final):
-            yield Gap("The cluster served again, but did not report itself healthy.", is_tolerated=True)
-        else:
-            yield Gap("The cluster did not recover.", ADVICE_LOOK_OR_WAIT)
-
-
-def _need_writes_again(run: RecordedRun) -> Iterator[Gap]:
-    """A cluster that only reads has not recovered. Writes during faults show nothing, and a lock may just be taken."""
-    servers = run.servers
-    if servers is not None and servers.wrote_only_new_key:
-        detail = "After the final reads, the cluster accepted a write to a new key, but still refused the last write."
-        yield Gap(detail, is_tolerated=True, caveat="only a new key could be written at the end")
-        return
-    if servers is None or servers.wrote_again or servers.find_overruns("recovery"):
-        return  # further writes after the final reads have settled it
-    if not np.any(run.served & run.final):
-        return  # it does not even read
-    refused = [op for op in refusals.list_last_refused(run.history.events) if op.f in (*WRITES, "txn")]
-    tried_s = refusals.measure_undisturbed_s(refused, run.faults)
-    patience_s = max(PATIENCE_S, servers.recovery.seconds if servers.recovery else 0.0)
-    if len(refused) < refusals.REFUSALS_MIN or tried_s < patience_s:
-        return
-    since = f"after {(refused[0].time or 0) / 1e9:.1f} s"
-    detail = f"The cluster accepted no write {since}, although clients tried for {tried_s:.0f} s outside the faults."
-    own_faults = run.plan.list_own_faults()
-    if run.may_stay_down or any(refusals.may_end_writes(fault, own_faults) for fault in run.faults):
-        yield Gap(detail, is_tolerated=True, caveat=f"no write was accepted {since}")
-    else:
-        yield Gap(detail, "Look at the servers' logs, or raise --interval if they need longer to recover.")
-
-
-def _need_no_stalled_part(run: RecordedRun) -> Iterator[Gap]:
-    if run.servers is None or not run.servers.stalled:
-        return
-    detail = f"The cluster served at the end, but {run.servers.stalled}."
-    if run.exits:
-        detail += f" The last exit was on {describe_exit(run.exits[-1])}"
-    yield Gap(detail, "Look at the servers' logs.")
-
-
-def _find_silent_nodes(run: RecordedRun) -> list[str]:
-    """Find the nodes that were asked several times in the final reads, and let every request time out."""
-    operations = run.operations
-    events = run.history.events
-    timeouts = Counter[str]()
-    responsive = set()
-    for row in np.flatnonzero(run.final & (operations.completion >= 0)).tolist():
-        node = events[int(operations.invoke[row])].node
-        error = events[int(operations.completion[row])].error or ""
-        if node is None:
-            continue
-        # A read that timed out may be reported as `fail` or as `info`. A poll may fail because nothing happened.
-        may_be_unanswered = operations.status[row] == INFO or operations.fs[operations.f[row]] in HARMLESS_READS
-        if may_be_unanswered and TIMEOUT.search(error):
-            timeouts[node] += 1
-        else:
-            responsive.add(node)
-    return sorted(node for node, count in timeouts.items() if count > 1 and node not in responsive)
+# ── the replicas agree ────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _need_equal_replicas(run: RecordedRun) -> Iterator[Gap]:
@@ -979,23 +562,13 @@ def _describe_audits(run: RecordedRun) -> str:
     return "" if run.servers is None else replicas.describe_agreement(run.servers)
 
 
-def _describe_recovery(run: RecordedRun) -> str:
-    """A product says whether it is healthy. Of the user's own server, little is known besides its answers."""
-    if run.servers is not None and run.servers.find_overruns("recovery"):
-        return ""
-    refusing = run.final_answers.refusals
-    if refusing and (run.plan.system == "own" or find_lapsed(run.history.events, run.final_answers)):
-        return f"The cluster served at the end, but not at {', '.join(refusing)}."
-    return "The cluster was healthy at the end."
-
-
 # ── no server failed ─────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _need_watched_servers(run: RecordedRun) -> Iterator[Gap]:
     servers = run.servers
     if servers is None:
-        yield Gap(f"Nothing says whether servers exited: {FILE} is missing or damaged.", ADVICE_RERUN)
+        yield Gap("Nothing says whether servers exited: the end of the history is missing or damaged.", ADVICE_RERUN)
         return
     if servers.exits is None:
         yield Gap("Exits of servers cannot be seen in this environment.", is_tolerated=True)
@@ -1003,20 +576,13 @@ def _need_watched_servers(run: RecordedRun) -> Iterator[Gap]:
     unwatched = sorted({server_exit.node for server_exit in servers.exits if server_exit.code is None})
     if unwatched:
         yield Gap(f"The process that watched the server of {', '.join(unwatched)} was killed.", ADVICE_RERUN)
-    exited = {server_exit.node for server_exit in servers.exits if server_exit.back_s is None}
-    unconfirmed = [node for node in run.plan.node_names() if servers.states.get(node) != RUNNING]
-    explained = exited | {node for node in unconfirmed if node in run.may_stay_down or may_be_slow(node, servers)}
-    unexplained = [node for node in unconfirmed if node not in explained]
-    if unexplained:
-        detail = f"The server of {', '.join(unexplained)} could not be confirmed to be running at the end."
-        yield Gap(detail, ADVICE_RERUN)
 
 
 def _need_enough_time_to_stop(run: RecordedRun) -> Iterator[Gap]:
     overruns = [] if run.servers is None else run.servers.find_overruns("stop")
     if overruns and overruns[0].limit.kind == "default":
         # Where services have roles, only what clients saw is judged, and to them this was a kill.
-        yield Gap(overruns[0].detail, _advise_on_limit(overruns[0].limit), is_tolerated=run.plan.has_roles)
+        yield Gap(overruns[0].detail, advise_on_limit(overruns[0].limit), is_tolerated=run.plan.has_roles)
 
 
 def _need_every_log(run: RecordedRun) -> Iterator[Gap]:
@@ -1052,64 +618,53 @@ def _note_checker_caveats(run: RecordedRun) -> Iterator[Gap]:
 
 # ── the table ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
-    "operations": (_need_every_kind_of_operation, _need_enough_successes, _need_fitting_answers, _need_service),
-    "faults": (
-        _need_every_kind_of_fault,
-        _need_proven_faults,
-        _need_unrefuted_faults,
-        _need_affected_traffic,
-        _need_operations_during_faults,
+REQUIREMENTS: Final[Mapping[str, Requirement]] = {
+    "operations": Requirement(
+        (_need_every_kind_of_operation, _need_enough_successes, _need_fitting_answers, _need_service),
+        _describe_operations,
     ),
-    "plan": (_note_untested_promises, _note_skipped_faults, _note_faults_without_proof, _note_checker_caveats),
-    "leader": (_note_an_unchanged_leader,),
-    "nodes": (_need_several_nodes,),
-    "sessions": (_need_hops,),
-    **dict.fromkeys(HOPS, ()),  # their gaps are those of "sessions"
-    "upgrade": (_need_every_node_upgraded, _need_service_with_mixed_versions),
-    "recovery": (
-        _need_enough_time_to_recover,
-        _need_the_whole_history,
-        _need_final_reads,
-        _need_a_healthy_cluster,
-        _need_writes_again,
-        _need_no_stalled_part,
+    "faults": Requirement(
+        (
+            _need_every_kind_of_fault,
+            _need_proven_faults,
+            _need_unrefuted_faults,
+            _need_affected_traffic,
+            _need_operations_during_faults,
+        ),
+        _describe_faults,
     ),
-    "replicas": (_need_equal_replicas,),
-    "servers": (_need_enough_time_to_stop, _need_watched_servers, _need_every_log),
+    "plan": Requirement(
+        (_note_untested_promises, _note_skipped_faults, _note_faults_without_proof, _note_checker_caveats)
+    ),
+    "leader": Requirement((_note_an_unchanged_leader,), _describe_leaders),
+    "nodes": Requirement((_need_several_nodes,), _describe_nodes),
+    "sessions": Requirement((_need_hops,)),
+    **{name: Requirement((), partial(_describe_hops, name)) for name in HOPS},  # their gaps are those of "sessions"
+    "recovery": RECOVERED,
+    "replicas": Requirement((_need_equal_replicas,), _describe_audits),
+    "servers": Requirement((_need_enough_time_to_stop, _need_watched_servers, _need_every_log), _describe_exits),
 }
 
-_DESCRIPTIONS: Final[Mapping[str, Callable[[RecordedRun], str]]] = {
-    "operations": _describe_operations,
-    "faults": _describe_faults,
-    "leader": _describe_leaders,
-    "nodes": _describe_nodes,
-    **{guarantee: partial(_describe_hops, guarantee) for guarantee in HOPS},
-    "upgrade": _describe_upgrade,
-    "recovery": _describe_recovery,
-    "replicas": _describe_audits,
-    "servers": _describe_exits,
-}
-"""How a claim reads once it is shown. "" means that this run does not make it."""
 
+def weigh_claims(run: RecordedRun, more: Sequence[tuple[str, Requirement]] = ()) -> tuple[Claim, ...]:
+    """List the claims of a run: each with a sentence if it is shown, and otherwise with its gaps.
 
-def weigh_claims(run: RecordedRun) -> tuple[Claim, ...]:
-    """List the claims of a run: each with a sentence if it is shown, and otherwise with its gaps."""
+    Args:
+        more: The requirements of the run's monitors, each with its name.
+    """
     if run.servers is not None and (overruns := run.servers.find_overruns("start")):
         # Nothing else has happened. If the limit is set, `exits` reports a violation.
         limit = overruns[0].limit
         if limit.kind == "set":
             return (Claim(name="operations", gaps=(Gap("No operation was sent.", rule="start"),)),)
-        return (Claim(name="servers", gaps=(Gap(overruns[0].detail, _advise_on_limit(limit), rule="start"),)),)
+        return (Claim(name="servers", gaps=(Gap(overruns[0].detail, advise_on_limit(limit), rule="start"),)),)
     claims = []
-    for name, needs in NEEDS.items():
+    for name, (needs, describe) in (*REQUIREMENTS.items(), *more):
         gaps = tuple(_with_rule(gap, need) for need in needs for gap in need(run))
         if gaps:
             claims.append(Claim(name=name, gaps=gaps))
-        elif name in _DESCRIPTIONS:
-            sentence = _DESCRIPTIONS[name](run)
-            if sentence:
-                claims.append(Claim(name=name, shown=sentence))
+        elif sentence := describe(run):
+            claims.append(Claim(name=name, shown=sentence))
     return tuple(claims)
 
 

@@ -1,4 +1,4 @@
-"""Finds servers that exited unasked, did not come back, or overran a limit that is set.
+"""Finds servers that crashed, or exceeded a declared limit for a start or a stop.
 
     n2: the server exited with code 1 at 4.2 s, and never ran again: IndexError: list index out of range
 
@@ -18,7 +18,6 @@ from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.harness.health.exemptions import (
     GRACE_S,
     SERVER_EXIT,
-    SERVER_NOT_BACK,
     find_excuse,
     may_stay_down,
     to_ns,
@@ -26,9 +25,6 @@ from splitbrain.harness.health.exemptions import (
 from splitbrain.history.exit_reasons import make_signature
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import (
-    NOT_LISTENING,
-    NOT_SERVING,
-    RUNNING,
     STABILITY,
     ServerExit,
     Servers,
@@ -52,14 +48,6 @@ EXITED: Final = AnomalyKind(
     many="unasked exits of servers",
     severity=46,
 )
-NOT_BACK: Final = AnomalyKind(
-    name=SERVER_NOT_BACK,
-    headline="Servers did not come back",
-    single="A server did not come back",
-    one="server did not come back",
-    many="servers did not come back",
-    severity=45,
-)
 TOO_SLOW: Final = AnomalyKind(
     name="server-too-slow",
     headline="Servers overran their limits",
@@ -68,7 +56,7 @@ TOO_SLOW: Final = AnomalyKind(
     many="limits were overrun",
     severity=45,
 )
-INFO: Final = CheckerInfo(name="servers", guarantees=(STABILITY,), kinds=(EXITED, NOT_BACK, TOO_SLOW))
+INFO: Final = CheckerInfo(name="servers", guarantees=(STABILITY,), kinds=(EXITED, TOO_SLOW))
 
 
 def check_servers(
@@ -97,29 +85,8 @@ def check_servers(
             )
         )
 
-    reported_nodes = {anomaly.key for anomaly in anomalies}
-    excused_nodes = {node for node in servers.states if may_stay_down(node, faults, servers.exits or ())}
-    for node, state in servers.states.items():
-        if node in reported_nodes or node in excused_nodes:
-            continue
-        sentence = _describe_absence(node, state, servers, faults)
-        if not sentence:
-            continue
-        if node in upgraded_at_s:
-            sentence = f"{AFTER_UPGRADE}{sentence}"
-        reasons = [server_exit.reason for server_exit in servers.exits or () if server_exit.node == node]
-        keeps_exiting = state not in (NOT_LISTENING, NOT_SERVING) or node in servers.restarting
-        signature = make_signature(reasons[-1]) if reasons and keeps_exiting else ""
-        anomalies.append(
-            Anomaly(name=NOT_BACK.name, guarantee=STABILITY, sentence=sentence, key=node, signature=signature)
-        )
-
-    # A cluster that misses a server need not recover, and that server is reported or excused already.
-    misses_a_server = bool(anomalies or excused_nodes)
     for overrun in servers.overruns:
         if overrun.limit.kind != "set" or may_stay_down(overrun.node, faults, servers.exits or ()):
-            continue
-        if overrun.limit.name == "recovery" and misses_a_server:
             continue
         sentence = f"{overrun.detail} The limit for a {overrun.limit.name} is {overrun.limit.seconds:g} s."
         anomalies.append(Anomaly(name=TOO_SLOW.name, guarantee=STABILITY, sentence=sentence, key=overrun.node or None))
@@ -135,13 +102,6 @@ def check_servers(
         counts={"anomalies": len(anomalies)},
     )
     return with_facts(with_anomalies(verdict, anomalies), INFO)
-
-
-def may_be_slow(node: str, servers: Servers) -> bool:
-    """Whether a server that runs but is not back may only need more time than our default, as no limit is set."""
-    is_absent = servers.states.get(node) in (NOT_LISTENING, NOT_SERVING)
-    has_no_limit = servers.recovery is not None and servers.recovery.kind == "default"
-    return is_absent and has_no_limit and not _exits_at_every_restart(node, servers)
 
 
 def find_damaged_nodes(servers: Servers | None, faults: Sequence[FaultWindow]) -> frozenset[str]:
@@ -166,8 +126,8 @@ def describe_exit(server_exit: ServerExit, crash: FaultWindow | None = None) -> 
     """Describe the exit and any crash before its start. Quote the log's last lines, or the one that says why."""
     description = describe_exit_status(server_exit)
     if crash is not None:
-        description += f" That start followed {_describe_crash(crash, server_exit.node)}"
-    last_lines = _keep_tail(server_exit.last_lines)
+        description += f" That start followed {describe_crash(crash, server_exit.node)}"
+    last_lines = keep_tail(server_exit.last_lines)
     # If it failed at once, most of the last lines are those of the process that crashed.
     has_failed_at_once = crash is not None and server_exit.noticed_s - server_exit.started_s < GRACE_S
     is_traceback = "Traceback" in last_lines or 'File "' in last_lines
@@ -176,7 +136,7 @@ def describe_exit(server_exit: ServerExit, crash: FaultWindow | None = None) -> 
     return f"{description} Last lines: {last_lines}"
 
 
-def _describe_crash(crash: FaultWindow, node: str) -> str:
+def describe_crash(crash: FaultWindow, node: str) -> str:
     """Return the end of a sentence such as "a kill at 2.5 s.", and one about what it did to the files of a node."""
     description = f"a {name_fault(crash.kind)} at {crash.start_ns / 1e9:.1f} s"
     if crash.crash_point:
@@ -226,33 +186,6 @@ def describe_exit_status(server_exit: ServerExit) -> str:
     return f"{server_exit.node}: {program} exited with {status} {when}."
 
 
-def _describe_absence(node: str, state: str, servers: Servers, faults: Sequence[FaultWindow]) -> str:
-    """Say that a server does not serve at the end, if that is its own doing."""
-    if may_be_slow(node, servers):
-        return ""
-    own_exits = [server_exit for server_exit in servers.exits or () if server_exit.node == node]
-    if own_exits and _exits_at_every_restart(node, servers):
-        return f"{node} exits at every restart, although every fault is over. {describe_exit(own_exits[-1])}"
-    if state in (NOT_LISTENING, NOT_SERVING):
-        symptom = "is not ready" if state == NOT_LISTENING else "no longer serves reads"
-        lines = _keep_tail(servers.last_lines.get(node, "unknown"))
-        sentence = f"{node}: the server runs, but {symptom} although every fault is over."
-        crashes = [fault for fault in faults if fault.facts.crashes and node in fault.nodes and not fault.hit_nothing]
-        if crashes:
-            sentence += f" Its last crash was {_describe_crash(crashes[-1], node)}"
-        return f"{sentence} Last lines: {lines}"
-    for server_exit in own_exits:
-        was_given_up = server_exit.is_normal and server_exit.back_s is None
-        if state != RUNNING and was_given_up:
-            return f"{node} kept exiting, and was not started again. {describe_exit(server_exit)}"
-    return ""
-
-
-def _exits_at_every_restart(node: str, servers: Servers) -> bool:
-    """A server may exit for as long as it misses its peers. So this holds only if none of them is still starting."""
-    starting = [other for other, state in servers.states.items() if state == NOT_LISTENING]
-    return node in servers.restarting and set(starting) <= set(servers.restarting)
-
-
-def _keep_tail(lines: str) -> str:
+def keep_tail(lines: str) -> str:
+    """Shorten a quote from a log to its end."""
     return lines if len(lines) <= QUOTE_MAX else f"…{lines[-QUOTE_MAX:]}"

@@ -57,7 +57,7 @@ def check_replicas(servers: Servers, faults: Sequence[FaultWindow]) -> Verdict |
         if audit.is_overdue and audit.state == "diverged":
             return _report_divergence(audit, _get_final(servers), _describe_faults_since(audit, servers, faults))
         stuck = _list_unexcused(audit, servers, faults)
-        if audit.is_overdue and stuck and servers.recovery is not None and servers.recovery.kind != "default":
+        if audit.is_overdue and stuck and servers.recovery.kind != "default":
             anomalies = [
                 Anomaly(name=STUCK.name, guarantee=CONVERGENCE, sentence=_describe_lag(audit, node), key=node)
                 for node in stuck
@@ -70,7 +70,7 @@ def check_replicas(servers: Servers, faults: Sequence[FaultWindow]) -> Verdict |
 def find_gaps(servers: Servers, faults: Sequence[FaultWindow]) -> Iterator[Gap]:
     """Say why the final audit does not show that the replicas agree, unless that is a violation."""
     audit = _get_final(servers)
-    if audit is None or servers.recovery is None or check_replicas(servers, faults) is not None:
+    if audit is None or check_replicas(servers, faults) is not None:
         return
     if audit.silent:
         yield Gap(

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from splitbrain.harness.health import replicas
 from splitbrain.harness.health.exemptions import END_OF_RUN, Exemption, may_stay_down, to_ns
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
+from splitbrain.harness.health.recovery import LIVENESS
 from splitbrain.history import History
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import STABILITY, Servers
@@ -101,7 +102,7 @@ def _voiding_faults(run: CheckedRun) -> Iterator[Exemption]:
 
 def _unplanned_kills(run: CheckedRun) -> Iterator[Exemption]:
     """We killed a server only because it took longer to stop than we wait by default. That explains no crash."""
-    kinds = {anomaly.name for anomaly in run.anomalies if anomaly.guarantee not in (STABILITY, LOG_PATTERN)}
+    kinds = {anomaly.name for anomaly in run.anomalies if anomaly.guarantee not in (STABILITY, LIVENESS, LOG_PATTERN)}
     for stop in [] if run.servers is None else run.servers.find_overruns("stop"):
         if stop.limit.kind == "default":
             reason = f"{stop.node} was killed while it shut down, which may be the cause"

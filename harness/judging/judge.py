@@ -18,9 +18,11 @@ from splitbrain.checkers.core.symptoms import with_symptoms
 from splitbrain.checkers.core.unknown_writes import drop_explained_anomalies
 from splitbrain.harness.health.availability import Availability
 from splitbrain.harness.health.coverage import Coverage, find_commonest
-from splitbrain.harness.health.evidence import RecordedRun, weigh_claims
+from splitbrain.harness.health.evidence import weigh_claims
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.health.missing_data import check_data_exists
+from splitbrain.harness.health.recorded_run import RecordedRun
+from splitbrain.harness.health.recovery import check_recovery, list_late_readers
 from splitbrain.harness.health.replicas import check_replicas
 from splitbrain.harness.health.statistics import Statistics
 from splitbrain.harness.judging import outcome
@@ -101,7 +103,7 @@ def _sum_up_run(
         untested_promises=run.untested_promises,
         caveats=list(dict.fromkeys(verdict.caveat for verdict in verdicts if verdict.caveat)),
     )
-    claims = weigh_claims(recorded)
+    claims = weigh_claims(recorded, run.requirements)
     errors = find_commonest(recorded.errors)
     checked = CheckedRun(
         plan=plan,
@@ -136,11 +138,12 @@ def _check_cluster(run: RecordedRun) -> list[Verdict]:
     """Return the violations that need no checker: lost data, replicas that differ, and servers that failed."""
     verdicts = []
     # A server that is still loading may say that the data does not exist, and serve a read later.
-    if run.servers is None or not run.servers.late:
+    if not list_late_readers(run):
         verdicts.append(check_data_exists(run.history, run.faults, run.plan.nodes))
     if run.servers is not None:
         verdicts.append(check_replicas(run.servers, run.faults))
         verdicts.append(check_servers(run.servers, run.faults, run.upgrades.values()))
+        verdicts.append(check_recovery(run))
     return [verdict for verdict in verdicts if verdict is not None]
 
 

@@ -25,13 +25,14 @@ from splitbrain.base.system_files import short_name
 from splitbrain.base.words import format_count, join_words
 from splitbrain.harness.health.availability import measure_faults
 from splitbrain.harness.health.coverage import Coverage, write_reason
-from splitbrain.harness.health.evidence import RecordedRun
+from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.history import History
 from splitbrain.history.circumstances import count_hits, list_circumstances
 from splitbrain.history.clock_readings import list_clock_readings
 from splitbrain.history.faults import FaultWindow
-from splitbrain.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED
+from splitbrain.history.op import INTERRUPTED, READS_CUT, STOPPED
 from splitbrain.history.operations import FAIL, INFO, OK, Operations
+from splitbrain.history.servers import find_unready
 from splitbrain.plan import Plan
 from splitbrain.verdicts.anomalies import count_anomalies, count_findings, count_symptoms
 from splitbrain.verdicts.fault_facts import name_fault
@@ -408,10 +409,10 @@ def _find_early_end(history: History) -> tuple[bool, str]:
 def _describe_final_reads(history: History) -> list[str]:
     """Say what impaired the final reads: a system that had not recovered, or a lack of time."""
     sentences = []
+    if unready := find_unready(history.fault_events):
+        sentences.append(f"The system had not recovered when the final reads began: {unready.value['problem']}.")
     for op in history.fault_events:
-        if op.f == NOT_WELL:
-            sentences.append(f"The system had not recovered when the final reads began: {op.value}")
-        elif op.f == READS_CUT:
+        if op.f == READS_CUT:
             sentences.append(f"The time was too short for all final reads: {op.value}.")
     return sentences
 

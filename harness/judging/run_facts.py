@@ -11,10 +11,10 @@ from splitbrain.checkers.core.protocol import Checker
 from splitbrain.harness.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, Run
 from splitbrain.harness.health.exits import find_allowed_exits, find_damaged_nodes
 from splitbrain.harness.health.log_pattern import PATTERN, LogPattern
+from splitbrain.harness.health.recorded_run import Requirement
 from splitbrain.history import History
 from splitbrain.history.faults import fault_windows
-from splitbrain.history.servers import FILE as SERVERS_FILE
-from splitbrain.history.servers import Servers, excuse_kills, parse_servers
+from splitbrain.history.servers import Servers, excuse_kills, read_servers
 from splitbrain.plan import Plan
 from splitbrain.promises.explain import RunPromises
 from splitbrain.verdicts.verdict import Outcome
@@ -46,6 +46,7 @@ class RunFacts:
         unchecked: Guarantees that the workload is usually judged by, and this run is not.
         untested_promises: Declared promises that no checker judges, each with the options that would test it.
         blind_spots: The classes of bugs that the run's environment could not show, as sentences.
+        requirements: The evidence that its monitors need, each with its name.
     """
 
     plan: Plan
@@ -59,6 +60,7 @@ class RunFacts:
     unchecked: Sequence[str] = ()
     untested_promises: Mapping[str, str] = field(default_factory=dict)
     blind_spots: tuple[str, ...] = ()
+    requirements: Sequence[tuple[str, Requirement]] = ()
 
 
 def read_run_facts(run: Run, plan: Plan, system: System, history: History, failure: Failure | None) -> RunFacts:
@@ -71,9 +73,12 @@ def read_run_facts(run: Run, plan: Plan, system: System, history: History, failu
         UsageError: One of the logs is a symbolic link.
     """
     log_checkers, unread_logs = find_log_checkers(run, plan, system, history)
+    servers = read_servers(history.fault_events)
+    if servers is not None and failure is not None and failure.outcome == "infrastructure":
+        servers = excuse_kills(servers)
     return RunFacts(
         plan=plan,
-        servers=read_servers(run, failure),
+        servers=servers,
         log_checkers=log_checkers,
         unread_logs=unread_logs,
         failure=failure,
@@ -87,14 +92,6 @@ def read_failure(run: Run) -> Failure | None:
     except UsageError:
         return None
     return None if failure is None else Failure(failure.outcome, failure.reason)
-
-
-def read_servers(run: Run, failure: Failure | None = None) -> Servers | None:
-    """Read what the harness saw of the servers; None if the file is missing or damaged."""
-    servers = parse_servers(run.read_optional(SERVERS_FILE))
-    if servers is not None and failure is not None and failure.outcome == "infrastructure":
-        return excuse_kills(servers)
-    return servers
 
 
 def find_log_checkers(run: Run, plan: Plan, system: System, history: History) -> tuple[list[Checker], list[str]]:
@@ -115,7 +112,7 @@ def find_log_checkers(run: Run, plan: Plan, system: System, history: History) ->
         return [], unread
 
     lifecycle = system.lifecycle
-    servers = read_servers(run)
+    servers = read_servers(history.fault_events)
     faults = fault_windows(history.fault_events, history.header.fault_kinds)
     checker = LogPattern(
         folder=folder,

@@ -9,8 +9,6 @@
 
 The next episode waits for an audit, but only `HOLD_S` for a replica that lags. The audit goes on until a fault begins,
 and the next one takes up what it has left open. Its reads and writes are not part of the history.
-
-A simulated run gets only the final audit, after its final reads. So a seed gives the same history as without audits.
 """
 
 from __future__ import annotations
@@ -24,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
+from splitbrain.base.redaction import redact_report
 from splitbrain.harness.faults.schedule.script import AUDITING
 from splitbrain.harness.health.exemptions import may_stay_down
 from splitbrain.harness.runs.replicas import (
@@ -39,17 +38,18 @@ from splitbrain.harness.runs.replicas import (
     KeyComparer,
     LeaderReader,
     Marks,
-    Probes,
     ProductReader,
     Reader,
     ask_product,
 )
+from splitbrain.harness.runs.unrecorded import UnrecordedClients
 from splitbrain.history.audits import Audit, AuditState, Difference
 from splitbrain.history.faults import FaultWindow, fault_windows
-from splitbrain.history.op import NEMESIS, NOT_WELL, Op
+from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.recorder import Recorder
+from splitbrain.history.servers import find_unready, to_event
 from splitbrain.interfaces.lifecycle import Lifecycle
-from splitbrain.interfaces.protocols import ChangesMembers, Client, Cluster
+from splitbrain.interfaces.protocols import ChangesMembers, Cluster
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
 from splitbrain.verdicts.guarantees import EVENTUAL
@@ -126,11 +126,10 @@ class Auditor:
 
     Args:
         options: The system's options.
-        open_client: Opens a client at a node, for a process.
-        key_prefix: What these clients put before each key.
+        key_prefix: What the clients put before each key.
 
     Attributes:
-        listeners: Each is told whenever the next fault is to wait for an audit, and when no longer.
+        has_ended: Whether the final audit is over.
         audits: Those that have compared two replicas or more, in order; the final one also if replicas were silent.
     """
 
@@ -143,16 +142,17 @@ class Auditor:
         recorder: Recorder,
         *,
         options: Mapping[str, Any],
-        open_client: Callable[[str, int], Client],
+        clients: UnrecordedClients,
         key_prefix: str,
     ) -> None:
         self.audits: list[Audit] = []
-        self.listeners: list[Callable[[bool], None]] = []
+        self.has_ended = False
+        self._final: _Progress | None = None
         self._system = system
         self._cluster = cluster
         self._recorder = recorder
         self._patience = Patience.of(system.lifecycle, applies_in_order=system.applies_in_order)
-        self._probes = Probes(open_client, plan.op_timeout_s)
+        self._clients = clients
         self._fault_events: list[Op] = []
         self._diverged_s: dict[Hashable, float] = {}  # for how long each difference has been seen
         self._diverged: Mapping[Hashable, Difference] = {}
@@ -162,10 +162,10 @@ class Auditor:
         read_f = _choose_read(system, workload)
         is_declared = system.can_read_replicas() or system.can_digest_replicas()
         self._changes = Changes(by_element=read_f == "contains" and not is_declared)
-        self._marks = Marks(self._changes, self._probes)
+        self._marks = Marks(self._changes, self._clients)
         self._read_share = 1.0 if is_declared or read_f == READ_REPLICA else ORDINARY_READS_SHARE
         self._moves_leader = read_f != READ_REPLICA and LEAD in (system.find_operations() or ())
-        self._reader: Reader = ClientReader(self._probes, read_f, workload.header(plan).model)
+        self._reader: Reader = ClientReader(self._clients, read_f, workload.header(plan).model)
         if system.can_read_replicas():
             self._reader = ProductReader(system, system.members_of(cluster), options, key_prefix)
         # Eventual consistency is promised of every node, also of one that has shown no data yet.
@@ -184,8 +184,6 @@ class Auditor:
 
         def hold(is_held: bool) -> None:
             announce(Op(process=NEMESIS, type="info", f=AUDITING, value={"running": is_held}))
-            for listener in self.listeners:
-                listener(is_held)
 
         task = asyncio.create_task(self._audit_whenever_woken(hold))
         try:
@@ -196,13 +194,25 @@ class Auditor:
         if not task.cancelled():
             task.result()  # raises the error that ended it
 
-    async def audit_finally(self) -> None:
-        """Audit the healed cluster, and wait for the replicas that lag."""
-        if self._moves_leader:
-            self._comparer = self._build_comparer_of_leaders()
-        await self._audit(is_final=True, release=lambda: None)
-        if self._system.can_make_leaders() and self.audits and self.audits[-1].differences:
-            await self._find_differing_keys()
+    async def continue_final_audit(self) -> bool:
+        """Compare the replicas of the healed cluster once more, and return whether they agree."""
+        if self._changes.example is None:
+            return True
+        if self._final is None:
+            if self._moves_leader:
+                self._comparer = self._build_comparer_of_leaders()
+            self._final = self._begin(is_final=True)
+            await self._compare_first(self._final)
+        else:
+            self._note(self._final, await self._comparer.repeat())
+
+        audit = self._sum_up(self._final)
+        self.has_ended = self._is_over(self._final)
+        if self.has_ended:
+            if self._system.can_make_leaders() and audit.differences:
+                audit = await self._with_differing_keys(audit)
+            self._record(audit)
+        return audit.state == "agreed"
 
     # ── letting replicas lead ────────────────────────────────────────────────────────────────────────────────────────
 
@@ -212,18 +222,17 @@ class Auditor:
 
     async def _make_leader(self, node: str) -> bool:
         if self._moves_leader:
-            return await self._probes.send(node, Op(f=LEAD, node=node)) is not None
+            return (await self._clients.send(node, Op(f=LEAD, node=node))).type == "ok"
         return bool(await ask_product(self._system.make_leader, self._system.members_of(self._cluster)[node]))
 
-    async def _find_differing_keys(self) -> None:
+    async def _with_differing_keys(self, audit: Audit) -> Audit:
         """Add the keys to a final audit that has found different digests."""
-        audit = self.audits[-1]
         digests = audit.differences[0].answers
         counts = Counter(digests.values())
         # The odd one leads last, since the others might then take over its data.
         commonest_first = sorted(audit.nodes, key=lambda node: -counts[digests.get(node)])
         comparison = await self._build_comparer_of_leaders().begin(commonest_first, FINAL_READ_S)
-        self.audits[-1] = replace(audit, differences=(*audit.differences, *_select_oldest(comparison.differences)))
+        return replace(audit, differences=(*audit.differences, *_select_oldest(comparison.differences)))
 
     def _find_last_hit(self) -> str | None:
         return next((fault.nodes[0] for fault in reversed(self._list_faults()) if fault.nodes), None)
@@ -256,7 +265,7 @@ class Auditor:
                 continue  # the next fault has begun already
             self._wake_up.clear()
             hold(True)
-            self._auditing = asyncio.create_task(self._audit(is_final=False, release=lambda: hold(False)))
+            self._auditing = asyncio.create_task(self._audit(release=lambda: hold(False)))
             try:
                 await asyncio.wait([self._auditing])
             finally:
@@ -274,35 +283,42 @@ class Auditor:
         try:
             await self._comparer.begin(self._cluster.nodes, 0.0)
         finally:
-            await self._probes.close()
+            await self._clients.close()
 
     def _has_finding(self) -> bool:
         return any(audit.is_overdue for audit in self.audits)
 
     # ── one audit ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _audit(self, *, is_final: bool, release: Callable[[], None]) -> None:
+    def _begin(self, *, is_final: bool) -> _Progress:
+        now_s = self._now_s()
+        return _Progress(began_s=now_s, compared_s=now_s, advanced_s=now_s, is_final=is_final)
+
+    def _record(self, audit: Audit) -> None:
+        if len(audit.nodes) > 1 or (audit.is_final and audit.silent):
+            self.audits.append(audit)
+            self._recorder.record(to_event(replace(audit, differences=tuple(map(_redact, audit.differences)))))
+
+    async def _audit(self, release: Callable[[], None]) -> None:
         """Compare until the replicas agree or their time is up. `release` lets the next episode begin."""
         if self._changes.example is None:
             return
-        now_s = self._now_s()
-        progress = _Progress(began_s=now_s, compared_s=now_s, advanced_s=now_s, is_final=is_final)
+        progress = self._begin(is_final=False)
         try:
-            if self._moves_leader and not is_final and (hit := self._find_last_hit()):
+            if self._moves_leader and (hit := self._find_last_hit()):
                 await self._make_leader(hit)  # the workload's readers then read back what it has
             await self._compare_first(progress)
             pause_s = FIRST_POLL_S
             while not self._is_over(progress):
-                if not is_final and self._may_release(progress):
+                if self._may_release(progress):
                     release()
                 await asyncio.sleep(pause_s)
                 self._note(progress, await self._comparer.repeat())
                 if self._now_s() >= progress.began_s + HOLD_S:
                     pause_s = min(2 * pause_s, POLL_S_MAX)
         finally:
-            if len(progress.comparison.nodes) > 1 or (is_final and progress.silent):
-                self.audits.append(self._sum_up(progress))
-            await self._probes.close()
+            self._record(self._sum_up(progress))
+            await self._clients.close()
 
     async def _compare_first(self, progress: _Progress) -> None:
         """Compare everything. If a replica is silent, as just after its restart, start over for a while."""
@@ -367,7 +383,7 @@ class Auditor:
         if audit.state == "diverged":
             return took_s >= self._patience.total_s
         # If the run has its finding, or the cluster is known to be unwell, waiting would show nothing new.
-        is_pointless = self._has_finding() or any(event.f == NOT_WELL for event in self._fault_events)
+        is_pointless = self._has_finding() or find_unready(self._fault_events) is not None
         if audit.state == "unsettled" and progress.distance is None:
             return took_s >= UNSETTLED_S
         if is_pointless:
@@ -425,6 +441,12 @@ def can_audit(plan: Plan, system: System, workload: Workload, *, is_real: bool) 
         return True
     # In a simulation, reading every key through clients would take as long as the run itself.
     return is_real and bool(_choose_read(system, workload))
+
+
+def _redact(difference: Difference) -> Difference:
+    return replace(
+        difference, answers={node: text and redact_report(text) for node, text in difference.answers.items()}
+    )
 
 
 def _select_oldest(differences: Sequence[Difference]) -> tuple[Difference, ...]:

@@ -1,41 +1,125 @@
-"""Lets code outside the harness, such as a pytest test, replace a run's generators.
+"""A driver sends the operations and injects the faults of a run. The controller does everything else.
 
-The controller starts the cluster, heals it, watches it and tears it down as in any run. The driver decides which
-operations and faults happen in between, and when.
+`PlanDriver` follows the plan. The pytest fixture has a driver of its own, which follows the body of a test.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Protocol
+import asyncio
+from typing import Final, Protocol
 
-from splitbrain.harness.faults.leaders import Leaders
-from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.runs.interpreter import Interpreter
-from splitbrain.history.recorder import Recorder
-from splitbrain.interfaces.protocols import Cluster
+from splitbrain.generator import Generator, clients, sleep, time_limit
+from splitbrain.generator import any_ as either
+from splitbrain.generator.timing import rush_at_faults
+from splitbrain.harness.faults.schedule.operations import build_final_script, build_main_script
+from splitbrain.harness.faults.schedule.overtime import LiftAtOnce, WithOvertime
+from splitbrain.harness.faults.schedule.recording import build_exact_plan
+from splitbrain.harness.faults.schedule.script import FaultScript
+from splitbrain.harness.runs.controls import Controls
+from splitbrain.harness.runs.resolve import Test
+from splitbrain.harness.runs.run_clients import find_unsupported_operations
+from splitbrain.history.final_answers import any_final_read_succeeded
+from splitbrain.history.op import NEMESIS, READS_CUT, Op
 from splitbrain.plan import Plan
+from splitbrain.workloads.convergence import find_patience_s
 
-
-@dataclass(frozen=True)
-class Controls:
-    """The parts of a run that a driver works with. Use them only on the run's event loop."""
-
-    cluster: Cluster
-    leaders: Leaders
-    nemesis: FaultNemesis
-    recorder: Recorder
-    interpreter: Interpreter
+FINAL_READS_S: Final = 60.0
+"""No final read begins after this time. The run does not fail then, but unread writes stay unverified."""
+DEAD_READS_S: Final = 5.0
+"""The final reads end after this time if none has succeeded, and too many servers are dead for that."""
 
 
 class Driver(Protocol):
-    """Makes the operations and the faults of a run."""
+    """Sends the operations and injects the faults of a run."""
 
-    async def run_main_phase(self, controls: Controls) -> None:
-        """Return when the main phase is over. The controller then lifts the faults that are left."""
+    async def run_main_phase(self, run: Controls) -> None:
+        """Return when the main phase is over. The controller then heals the remaining faults."""
 
-    async def run_final_reads(self) -> None:
+    async def run_final_reads(self, run: Controls) -> None:
         """Return when the final reads are over."""
 
-    def describe(self, plan: Plan) -> Plan:
-        """Return the plan with the faults and the operations that were made so far."""
+    def describe(self, run: Controls) -> Plan | None:
+        """Return the plan with every fault and operation listed; None if the run did not get far enough."""
+
+
+class PlanDriver:
+    """Implements `Driver` with the plan's workload and faults."""
+
+    def __init__(self) -> None:
+        self._final_index: int | None = None
+
+    async def run_main_phase(self, run: Controls) -> None:
+        impatient = run.test.workload.roles(run.test.plan).impatient
+        await run.interpreter.run(_build_main_generator(run), stop=run.stop, impatient=impatient)
+
+    async def run_final_reads(self, run: Controls) -> None:
+        plan = run.test.plan
+        events = run.recorder.events
+        final_index = len(events)
+        if plan.operations is not None:
+            reads = build_final_script(plan.operations, plan.concurrency)
+        else:
+            reads = run.test.workload.final_reads(plan, events)
+
+        time_is_up = asyncio.Event()
+        limit_s = FINAL_READS_S + find_patience_s(plan)
+        reason = f"they were stopped after {limit_s:g} s"
+
+        def stop_if_dead() -> None:
+            nonlocal reason
+            if run.servers.lacks_majority and not any_final_read_succeeded(events):
+                reason = f"none succeeded in {DEAD_READS_S:g} s without {', '.join(sorted(run.servers.dead))}"
+                time_is_up.set()
+
+        loop = asyncio.get_running_loop()
+        timers = [loop.call_later(limit_s, time_is_up.set), loop.call_later(DEAD_READS_S, stop_if_dead)]
+        try:
+            await run.interpreter.run(clients(reads), stop=time_is_up)
+        finally:
+            for timer in timers:
+                timer.cancel()
+        if time_is_up.is_set():
+            run.recorder.record(Op(process=NEMESIS, type="info", f=READS_CUT, value=reason))
+        self._final_index = final_index
+
+    def describe(self, run: Controls) -> Plan | None:
+        if self._final_index is None:
+            return None
+        return build_exact_plan(run.test.plan, run.script.faults, run.recorder.events, self._final_index)
+
+
+def clients_rush_at_faults(test: Test, script: FaultScript) -> bool:
+    """Whether clients send a burst at each fault. A simulation needs none: its triggers can aim at a message."""
+    return not test.environment.is_simulated and test.plan.operations is None and script.follows_system
+
+
+def _build_main_generator(run: Controls) -> Generator:
+    """Combine client operations and faults, which run side by side until the time limit."""
+    plan = run.test.plan
+    script = run.script
+    takes_real_time = not run.test.environment.is_simulated
+    sampled_kinds: frozenset[str] = frozenset()
+    if plan.faults is None:
+        sampled_kinds = frozenset(fault.kind for fault in script.faults if fault.is_timed)
+    generator = WithOvertime(
+        limited=time_limit(plan.time_limit_s, either(_build_client_generator(run.test, script), script)),
+        missing=sampled_kinds,
+        awaits_injection=takes_real_time,
+        awaits_upgrade=bool(plan.upgrade_options),
+    )
+    if takes_real_time and not (script.has_triggers or plan.watch_files or plan.upgrade_options):
+        # This saves the time until the clients that a fault blocks have timed out.
+        return [generator, LiftAtOnce(run.nemesis.lifting_ops)]
+    return generator
+
+
+def _build_client_generator(test: Test, script: FaultScript) -> Generator:
+    plan = test.plan
+    if plan.operations is None:
+        sampled = test.workload.without(find_unsupported_operations(test)).paced(plan)
+        return rush_at_faults(sampled) if clients_rush_at_faults(test, script) else sampled
+    listed = clients(build_main_script(plan.operations, plan.concurrency))
+    if test.workload.roles(plan).readers:
+        # Sampled readers go on until the time limit. Healing must not begin earlier just because they are listed.
+        return either(listed, sleep(plan.time_limit_s))
+    return listed

@@ -32,16 +32,17 @@ from splitbrain.harness.faults.catalogue import list_facts
 from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs.client_logs import logging_to
-from splitbrain.harness.runs.controller import Controller, UnreachableClockError
-from splitbrain.harness.runs.driver import Driver
-from splitbrain.harness.runs.early_stop import watch_for_violation
+from splitbrain.harness.runs.controller import Controller
+from splitbrain.harness.runs.driver import Driver, PlanDriver
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
+from splitbrain.harness.runs.monitors.catalogue import choose_monitors
+from splitbrain.harness.runs.monitors.early_stop import StopAtCrash
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.own_faults import declare_own_faults
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly, limit_processor_time
-from splitbrain.harness.runs.promises import judges_sessions
 from splitbrain.harness.runs.read_back import read_and_judge, result_of_failure
 from splitbrain.harness.runs.resolve import Test
+from splitbrain.harness.runs.set_up import UnreachableClockError
 from splitbrain.history.files import digest_of
 from splitbrain.verdicts.fault_facts import FAULTS_FILE, encode_facts
 
@@ -90,23 +91,20 @@ def execute(
     for observer in observers:
         observer.on_start(environment)
 
-    controller = Controller(
-        run=run,
-        plan=test.plan,
-        environment=environment,
-        system=test.system,
-        workload=test.workload,
-        observers=observers,
-        judges_sessions=judges_sessions(test),
-        may_skip_clocks=test.may_skip_clocks,
-        ends_at_exit=ends_at_exit,
-        driver=driver,
-    )
-    with watch_for_violation(test, run.history_path) as find_violation:
-        controller.find_violation = find_violation
-        failure = _run_controller(controller, processor_limit_s)
-    test = replace(test, plan=controller.plan)  # the controller may have removed clock faults, or taken the driver's
-    interrupted = controller.interrupt_count > 0
+    monitors = choose_monitors(test.plan)
+    if ends_at_exit and not test.environment.is_simulated:
+        monitors.append(StopAtCrash)
+    controller = Controller(test, environment, run, observers, monitors, driver or PlanDriver())
+    failure = _run_controller(controller, processor_limit_s)
+    controls = controller.controls
+    exact = None
+    if controls is not None:
+        test = controls.test  # its clock faults may have been removed
+        exact = controller.driver.describe(controls)
+    if driver is not None and exact is not None:  # what counts are the faults that happened, not those it could ask for
+        test = replace(test, plan=exact)
+        run.write_plan(exact)
+    interrupted = controller.interrupts.count > 0
     if interrupted and not run.history_path.exists():
         raise KeyboardInterrupt
 
@@ -114,19 +112,20 @@ def execute(
         finished = FinishedRun(test, run, result_of_failure(test, failure))
     else:
         finished = _judge(test, run, failure, observers)
-        finished = replace(
-            finished,
-            exact=controller.exact,
-            started_ns=controller.started_ns,
-            file_operations=tuple(controller.file_operations),
-            crashed_in=frozenset(controller.crashed_in),
-        )
+        if controls is not None:
+            finished = replace(
+                finished,
+                exact=exact,
+                started_ns=controls.recorder.start_ns,
+                file_operations=tuple(controls.file_operations),
+                crashed_in=frozenset(controls.nemesis.phases.crashed_in),
+            )
         if isinstance(environment, SimEnvironment) and run.history_path.exists():
             finished = _add_simulation(finished, environment)
     if failure is not None and test.environment.is_simulated:
         # The tasks and sockets of an aborted simulation are still open, and each would warn when it is freed.
         with discard_quietly():
-            del controller, environment
+            del controller, controls, environment
 
     if interrupted or finished.result.interrupted:
         result = msgspec.structs.replace(finished.result, interrupted=True)
@@ -162,13 +161,13 @@ def _run_controller(controller: Controller, processor_limit_s: float | None) -> 
             observer.on_warning(redaction.redact(text))
 
     error: BaseException | None = None
-    with logging_to(controller.run.path / "clients.log", warn), limit_processor_time(processor_limit_s) as limit:
+    with logging_to(controller.directory.path / "clients.log", warn), limit_processor_time(processor_limit_s) as limit:
         try:
-            controller.environment.preflight(controller.system)
+            controller.environment.preflight(controller.test.system)
             with _undoing_changes(controller):
                 controller.execute()
         except (UnsupportedWorkloadError, UnreachableClockError) as mistake:
-            controller.run.log("failed", reason=str(mistake))
+            controller.directory.log("failed", reason=str(mistake))
             raise
         except (Exception, SystemExit) as raised:  # even after a bug of ours, the recorded history is judged
             error = raised
@@ -183,7 +182,7 @@ def _run_controller(controller: Controller, processor_limit_s: float | None) -> 
     notes = getattr(error, "__notes__", [])
     reason = " ".join([failure.reason, *notes])
     failure = failure._replace(reason=redaction.redact(reason))
-    controller.run.log("failed", reason=failure.reason)
+    controller.directory.log("failed", reason=failure.reason)
 
     # The error's frames keep the aborted tasks alive. Free them now, while their warnings are suppressed.
     with discard_quietly():
@@ -201,19 +200,19 @@ def _undoing_changes(controller: Controller) -> Iterator[None]:
         UndoError: On entry or on exit, a change could not be undone.
     """
     environment = controller.environment
-    targets = environment.list_targets(controller.settings)
+    targets = environment.list_targets(controller.test.settings)
     if targets:
         for change in undo_leftovers(lambda change: change.entry.kind in FAULT_KINDS and change.affects(targets)):
             output.warn(f"Cleaned up {change}.")
-    with Ledger(controller.run.run_id, targets) as ledger:
+    with Ledger(controller.directory.run_id, targets) as ledger:
         environment.ledger = ledger
         try:
             yield
         finally:
             for change in ledger.list_changes([MANUAL]):
                 shutdown.manual_undos[change.entry.name] = change.entry.remedy
-                controller.run.log("leftover", text=change.describe_manual_undo())
-                if not controller.interrupt_count and not change.failure:  # else `cleanup` reports it once more
+                controller.directory.log("leftover", text=change.describe_manual_undo())
+                if not controller.interrupts.count and not change.failure:  # else `cleanup` reports it once more
                     change.mark_undone()
 
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from splitbrain.base import output
+from splitbrain.history.servers import Servers, read_servers
 from splitbrain.verdicts.verdict import Anomaly, Outcome, flatten_verdicts
 
 if TYPE_CHECKING:
@@ -65,6 +67,11 @@ class FinishedRun:
     @property
     def plan(self) -> Plan:
         return self.test.plan
+
+    @cached_property
+    def servers(self) -> Servers | None:
+        """What the harness saw of the servers; None if the history lacks its end."""
+        return None if self.history is None else read_servers(self.history.fault_events)
 
     def anomalies(self) -> list[Anomaly]:
         """Return all anomalies, those with the fewest operations first. A run without any need not be valid."""

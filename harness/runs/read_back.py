@@ -12,6 +12,7 @@ from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.loading import read_within
 from splitbrain.harness.judging.outcome import build_failed_result
 from splitbrain.harness.judging.run_facts import Failure, read_run_facts
+from splitbrain.harness.runs.monitors.catalogue import choose_monitors
 from splitbrain.harness.runs.promises import find_untested_promises, promises_of
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test
@@ -53,6 +54,7 @@ def read_and_judge(
         unchecked=find_unchecked(test),
         untested_promises=find_untested_promises(test),
         blind_spots=tuple(blind_spots),
+        requirements=[pair for monitor in choose_monitors(test.plan) for pair in monitor.requirements.items()],
     )
     return history, judge(history, test.checkers, budget, facts, verify=verify)
 

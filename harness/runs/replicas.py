@@ -21,20 +21,17 @@ import asyncio
 import zlib
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final, NamedTuple, Protocol
 
-from msgspec.structs import replace
-
 from splitbrain.base import system_files
 from splitbrain.base.blocking_calls import call
+from splitbrain.harness.runs.unrecorded import UnrecordedClients
 from splitbrain.history.audits import Difference
 from splitbrain.history.functions import list_steps, may_write
 from splitbrain.history.op import Op, encode_canonical
 from splitbrain.history.scans import WRITES
 from splitbrain.interfaces.product_protocol import Digest, Members
-from splitbrain.interfaces.protocols import Client
 from splitbrain.interfaces.system import System
 
 READ_REPLICA: Final = "read-replica"
@@ -45,9 +42,8 @@ LEAD_S: Final = 10.0
 LEAD_PAUSE_S: Final = 0.2
 BATCH_S: Final = 3.0
 """How long a product may take to read one batch of keys."""
-FIRST_PROCESS: Final = 1_000_000
 FIRST_MARK: Final = 900_000_000
-"""Processes and keys are named like those of a workload, with numbers that no run reaches."""
+"""Marks are named like the keys of a workload, with numbers that no run reaches."""
 MARK_AGAIN_S: Final = 3.0
 """How often a further mark is written, because some followers apply a write only when the next one arrives."""
 TEXT_MAX: Final = 60
@@ -136,40 +132,6 @@ class Reader(Protocol):
         """Return their values as short texts; None if the node does not answer."""
 
 
-class Probes:
-    """Sends operations that the history does not record, through one client for each node."""
-
-    def __init__(self, open_client: Callable[[str, int], Client], timeout_s: float) -> None:
-        self._open_client = open_client
-        self._timeout_s = timeout_s
-        self._clients: dict[str, tuple[Client, int]] = {}  # by node, with their processes
-        self._next_process = FIRST_PROCESS
-
-    async def send(self, node: str, op: Op) -> Op | None:
-        """Return the completion if it is `ok`. A client that fails is not used again, as its answer may come late."""
-        with suppress(Exception, SystemExit):  # whatever a client raises, the node has not answered
-            if node not in self._clients:
-                self._next_process += 1
-                self._clients[node] = (self._open_client(node, self._next_process), self._next_process)
-            client, process = self._clients[node]
-            async with asyncio.timeout(self._timeout_s):
-                completion = await client.invoke(replace(op, process=process))
-            if completion.type == "ok":
-                return completion
-        await self._close(node)
-        return None
-
-    async def close(self) -> None:
-        for node in list(self._clients):
-            await self._close(node)
-
-    async def _close(self, node: str) -> None:
-        with suppress(Exception, SystemExit):
-            client, _ = self._clients.pop(node)
-            async with asyncio.timeout(self._timeout_s):
-                await client.close()
-
-
 @dataclass(frozen=True)
 class ProductReader:
     """Implements `Reader` with `System.read_replica`. `prefix` is what clients put before each key."""
@@ -200,7 +162,7 @@ class ClientReader:
 
     batch_size: ClassVar[int] = 20
 
-    probes: Probes
+    clients: UnrecordedClients
     f: str
     model: str
 
@@ -210,8 +172,8 @@ class ClientReader:
             read = Op(f=self.f, key=item.key, value=item.element, node=node)
             if self.f == "txn":
                 read = Op(f=self.f, value=[["r", item.key, None]], node=node)
-            completion = await self.probes.send(node, read)
-            if completion is None or completion.node not in (node, None):
+            completion = await self.clients.send(node, read)
+            if completion.type != "ok" or completion.node not in (node, None):
                 return None
             values.append(shorten(self._normalize(completion.value)))
         return values
@@ -338,7 +300,7 @@ class Marks:
     """Writes marks through the nodes in turn, until one takes it."""
 
     changes: Changes
-    probes: Probes
+    clients: UnrecordedClients
     count: int = 0
     written_s: float = 0.0
 
@@ -351,7 +313,7 @@ class Marks:
         self.written_s = asyncio.get_running_loop().time()
         first = self.count % len(nodes)
         for node in (*nodes[first:], *nodes[:first]):
-            if await self.probes.send(node, change) is not None:
+            if (await self.clients.send(node, change)).type == "ok":
                 return True
         return False
 

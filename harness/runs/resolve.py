@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
@@ -114,6 +114,11 @@ class Test:
     checkers: tuple[Checker, ...]
     base_image: str | None = None
     may_skip_clocks: bool = field(default=False, compare=False)
+
+    @property
+    def settings(self) -> dict[str, Any]:
+        """The plan's options, by the names that the system uses."""
+        return unprefix_options(self.plan.options, self.system.name)
 
     def build_environment(self) -> Environment:
         """Return a new environment with the plan's seed and world. It has not started anything."""

@@ -7,7 +7,7 @@
 Like an operator, it waits for each node to answer before it replaces the next. It does not wait for a partition to
 heal. While a node is being replaced, no fault begins or ends, because that would spoil the fault's evidence.
 
-The history records every step (`history/upgrades.py`). `harness/health/evidence.py` requires that all nodes were
+The history records every step (`history/upgrades.py`). `harness/health/upgrade.py` requires that all nodes were
 confirmed, and `harness/health/exits.py` reports a new version that does not start as a violation.
 
 Limits: steps that follow an upgrade, such as raising a feature version, are not taken.
@@ -151,12 +151,12 @@ class RollingUpgrade:
             self._record(make_upgrade_event(node, "before", version or self._name_old_version()))
 
     @asynccontextmanager
-    async def rolling(self, announce: Callable[[Op], None], stop: asyncio.Event) -> AsyncIterator[None]:
+    async def rolling(self, announce: Callable[[Op], None], on_failure: Callable[[], None]) -> AsyncIterator[None]:
         """Replace the nodes in the background while the block runs.
 
         Args:
             announce: Tells the main phase that it need not wait for the upgrade any longer.
-            stop: Is set if the upgrade fails, which ends the main phase.
+            on_failure: Is called if the upgrade fails, and ends the main phase.
 
         Raises:
             InfrastructureError: A node could not be replaced.
@@ -169,7 +169,7 @@ class RollingUpgrade:
             try:
                 await self._replace_all(release_main_phase)
             except Exception:
-                stop.set()
+                on_failure()
                 raise
             release_main_phase()
 
@@ -185,10 +185,9 @@ class RollingUpgrade:
         if error is not None:
             raise error
 
-    async def confirm_last(self) -> None:
-        """Once the cluster has recovered, ask a node that had not answered when the main phase ended."""
-        if self._unconfirmed_node is not None:
-            await self._confirm(self._unconfirmed_node)
+    async def confirm_last(self) -> bool:
+        """Ask a node that had not responded when the main phase ended. Returns whether none is left."""
+        return self._unconfirmed_node is None or await self._confirm(self._unconfirmed_node)
 
     async def _ask_upgrade_image(self) -> str:
         """Return the version in `--upgrade-image`; "" if it is unknown.

@@ -36,7 +36,7 @@ from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs
 from splitbrain.harness.faults.targets import aim_at_nodes, expand_service, validate
 from splitbrain.harness.publishing.keep import begin_run, keep
-from splitbrain.harness.runs.driver import Controls
+from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored, describe_overridden
@@ -44,7 +44,7 @@ from splitbrain.harness.runs.resolve import Test, require_available, resolve, se
 from splitbrain.history import Header
 from splitbrain.history.answers import AnswerCheck
 from splitbrain.history.functions import READS, is_read_only
-from splitbrain.history.op import FINAL_READS, NEMESIS, Op
+from splitbrain.history.op import FINAL_READS, NEMESIS, OBSERVATIONS, Op
 from splitbrain.history.validate import EventCheck
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
@@ -330,22 +330,23 @@ class DrivenRun:
         else:
             self._finished.set_result(finished.kept_in(finished.run.path))
 
-    async def run_main_phase(self, controls: Controls) -> None:
-        self.controls = controls
+    async def run_main_phase(self, run: Controls) -> None:
+        self.controls = run
         self._nemesis_lock = asyncio.Lock()
         self._loop.set_result(asyncio.get_running_loop())
         await asyncio.shield(asyncio.wrap_future(self._main_phase_ended))
         async with self._nemesis_lock:  # after Ctrl-C, a fault may still be under way
             pass
 
-    async def run_final_reads(self) -> None:
+    async def run_final_reads(self, run: Controls) -> None:
         self._recovered.set_result(None)
         await asyncio.shield(asyncio.wrap_future(self._test_ended))
 
-    def describe(self, plan: Plan) -> Plan:
-        events = self.controls.recorder.events
+    def describe(self, run: Controls) -> Plan:
+        plan = run.test.plan
+        events = run.recorder.events
         final_index = next((op.index for op in events if op.f == FINAL_READS), len(events))
-        main_phase_s = max((op.time or 0 for op in events[:final_index]), default=0) / 1e9
+        main_phase_s = max((op.time or 0 for op in events[:final_index] if op.f not in OBSERVATIONS), default=0) / 1e9
         return replace(build_exact_plan(plan, self._faults, events, final_index), time_limit_s=main_phase_s + 1)
 
     async def _ask_nemesis(self, verb: str, index: int) -> Any:

@@ -13,8 +13,7 @@ from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.archive.store import Run
 from splitbrain.history import History
 from splitbrain.history.reader import read_history
-from splitbrain.history.servers import FILE as SERVERS_FILE
-from splitbrain.history.servers import parse_servers
+from splitbrain.history.servers import read_servers
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.reports.story.build import StorySources
 from splitbrain.reports.story.logs import (
@@ -102,7 +101,7 @@ def read_run_contents(
     instruments = experiments.instruments
     if not instruments and not environment.is_simulated and _was_traced(result):
         instruments = "The servers ran with strace. It was not repeated without."
-    servers = parse_servers(run.read_optional(SERVERS_FILE))
+    servers = None if history is None else read_servers(history.fault_events)
     sources = StorySources(
         history=history,
         events=events,

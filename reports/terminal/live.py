@@ -47,8 +47,8 @@ from splitbrain.reports.text import (
 )
 
 PHASES: Final = (
-    "provision", "set up", "main", "heal", "recover", "quiet", "final reads", "collect logs", "tear down", "judge",
-    "report",
+    "provision", "set up", "main", "heal", "recover", "quiet", "final reads", "confirm", "collect logs", "tear down",
+    "judge", "report",
 )  # fmt: skip
 """The phases of a run, in order. Any other phase is appended when it begins."""
 PLAIN_NS: Final = 5_000_000_000

@@ -1,4 +1,4 @@
-"""What the audits of the replicas saw, as stored in `servers.json`.
+"""What the audits of the replicas saw. Each is an event of the history (`servers.py`).
 
 `harness/runs/audit.py` makes the audits, and `harness/health/replicas.py` judges them.
 """

@@ -101,3 +101,13 @@ def _before_faults(events: Sequence[Op]) -> Iterator[Op]:
         if op.process == NEMESIS and (op.f.startswith("start-") or op.f == FINAL_READS):
             return
         yield op
+
+
+def any_final_read_succeeded(events: Sequence[Op]) -> bool:
+    """Whether an operation has succeeded since the final reads began."""
+    for op in reversed(events):
+        if op.f == FINAL_READS:
+            break
+        if op.type == "ok":
+            return True
+    return False

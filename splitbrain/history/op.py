@@ -45,8 +45,8 @@ If several nodes lead, "leaders" has them all, each with the number of its shard
 null, no node stands out, and leaders that were inferred before were a mistake. "all_lead" is then true if the
 system itself says so.
 """
-NOT_WELL: Final = "not-well"
-"""The `f` of the event that says the system did not recover before the final reads. Its value is the reason."""
+OBSERVATIONS: Final = frozenset({"server-exit", "overrun", "audit", "probe", "end"})
+"""The `f` of the events that say what the harness saw of the servers (`servers.py`). They affect no operation."""
 
 _encode_sorted: Final = msgspec.json.Encoder(order="deterministic").encode
 

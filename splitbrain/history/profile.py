@@ -81,6 +81,8 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
             sentences.append(f"Faults hit the leaders of {hit_count} of {self.shard_count} shards.")
         if self.elections_s and self.recoveries_s:
             sentences.append(f"An election took about {self.election_s:.1f} s, a recovery {self.recovery_s:.2f} s.")
+        elif self.elections_s:
+            sentences.append(f"An election took about {self.election_s:.1f} s.")
         elif self.recoveries_s:
             sentences.append(f"A recovery took about {self.recovery_s:.2f} s.")
         return " ".join(sentences)

@@ -36,6 +36,7 @@ class Recorder:
     Attributes:
         events: What was recorded so far.
         listeners: Called with every event, after it has its index and time.
+        start_ns: The run's clock when the history began.
     """
 
     def __init__(self, path: Path, header: Header, now_ns: Callable[[], int]) -> None:
@@ -43,8 +44,8 @@ class Recorder:
         self.listeners: list[Callable[[Op], None]] = []
         self._path = path
         self._now_ns = now_ns
-        self._start_ns = now_ns()
-        self._flushed_ns = self._start_ns
+        self.start_ns = now_ns()
+        self._flushed_ns = self.start_ns
         self._encode = msgspec.json.Encoder().encode
         self._lines: list[bytes] = [msgspec.json.encode(header)]
         try:
@@ -55,7 +56,7 @@ class Recorder:
 
     def elapsed_ns(self) -> int:
         """Return the time since the recorder was created, on the run's clock."""
-        return self._now_ns() - self._start_ns
+        return self._now_ns() - self.start_ns
 
     def record(self, op: Op) -> Op:
         """Give an event its index and time, write it, and call the listeners. Returns it as recorded.
@@ -71,7 +72,7 @@ class Recorder:
         # This runs once per event, and positional arguments are faster than keywords.
         recorded = Op(
             len(self.events),
-            now_ns - self._start_ns,
+            now_ns - self.start_ns,
             op.process,
             op.type,
             op.f,

@@ -1,25 +1,36 @@
-"""What the harness saw of the servers during a run, as stored in `servers.json`.
+"""What the harness saw of the servers during a run, as `info` events of the nemesis.
 
-The file is evidence, as the history is. `harness/health/exits.py` finds violations in it, and
-`harness/health/evidence.py` gaps.
+    f             value         recorded
+    audit         Audit         when the audit ends
+    probe         ProbeResult   when the wait for the probe ends
+    server-exit   ServerExit    at the end of the run, with its own times: only then is its restart known
+    overrun       Overrun       likewise
+    end           Servers       last, without the fields that the other events fill
+
+`read_servers` collects them. `harness/health/` finds violations and gaps in the result.
 """
 
 from __future__ import annotations
 
-from typing import Final, Literal
+from collections.abc import Iterable, Mapping
+from typing import Any, Final, Literal
 
 import msgspec
 
 from splitbrain.history.audits import Audit
+from splitbrain.history.op import NEMESIS, Op
 
-FILE: Final = "servers.json"
 SERVER: Final = "server"
 """The name of the program of a system that runs only one."""
 STABILITY: Final = "stability"
-"""The guarantee that servers neither exit unasked nor stay away."""
+"""The guarantee that servers do not crash, and start and stop in time."""
 RUNNING: Final = "running"
-NOT_LISTENING: Final = "not listening"
-NOT_SERVING: Final = "not serving"
+CLUSTER: Final = ""
+"""Takes the place of a node's name where the whole cluster is meant."""
+READY: Final = "ready"
+RUNS: Final = "runs"
+LISTENS: Final = "listens"
+"""The names of three probes (`harness/runs/probes.py`)."""
 KILLED: Final = 137
 """The exit status after SIGKILL."""
 CRASHED: Final = frozenset({132, 133, 134, 135, 136, 139, 159})
@@ -30,6 +41,8 @@ LAST_LINES: Final = 4
 """How many lines of a log are quoted."""
 
 LimitName = Literal["start", "recovery", "stop"]
+Ending = Literal["passed", "timed out", "crash loop", "abandoned"]
+"""How the wait for a probe ended. One that was "abandoned" did not get all its time, as when other servers are dead."""
 
 
 class Limit(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,7 +63,7 @@ class Limit(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Overrun(msgspec.Struct, frozen=True, kw_only=True):
-    """Servers that took longer than a limit.
+    """Servers that took longer than the limit for a start or a stop.
 
     Attributes:
         node: "" if the whole cluster was not ready.
@@ -101,39 +114,51 @@ class ServerExit(msgspec.Struct, kw_only=True):
     back_s: float | None = None
 
 
-class Servers(msgspec.Struct, frozen=True, kw_only=True):
+class ProbeResult(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """What came of one probe on one node, or on the CLUSTER.
+
+    Attributes:
+        probe: Its name.
+        is_required: Whether it must pass for the run to be valid.
+        problem: A clause that says why it last failed; "" if it passed.
+        waited_s: From the end of the phase "heal" until the wait ended.
+        failed_s: When it was last asked and failed, on the history's clock; None if that never happened.
+        last_lines: The end of the node's log, if it did not pass.
+    """
+
+    probe: str
+    node: str = CLUSTER
+    ending: Ending
+    is_required: bool = True
+    problem: str = ""
+    waited_s: float = 0.0
+    failed_s: float | None = None
+    last_lines: str = ""
+
+    @property
+    def has_passed(self) -> bool:
+        return self.ending == "passed"
+
+
+class Servers(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """The servers of one run.
 
     Attributes:
         exits: In the order in which they were noticed; None if the environment cannot see exits.
-        states: By node, after the final reads: a `ProcessState`, NOT_LISTENING or NOT_SERVING. Unreachable nodes are
-            left out.
-        last_lines: The end of the log of each node that is NOT_LISTENING or NOT_SERVING.
-        restarting: Those of these nodes whose server exited again and again while the run waited for it.
-        recovery: The limit that these nodes have overrun; None in runs from before limits could be set.
-        overruns: The first start, the stops, and a recovery with a set limit, where they took too long. Also, with any
-            limit, a recovery after which no write was accepted.
-        late: The nodes that served none of the final reads, but a read after them.
-        stalled: Which part of the system did no work at the end (`System.find_stalled`); "" if none.
-        wrote_again: Whether the cluster accepted a write after the final reads, having refused the last ones before.
-        wrote_only_new_key: Whether it then accepted a write to a new key, but still refused the last write.
+        recovery: The limit for a recovery.
+        overruns: The first start and the stops, where they took too long.
+        probes: In the order in which they were polled.
         are_nodes_assumed: Whether the client never said which node answered, so that the history names the one asked.
         leaders: The nodes that were seen to lead, one after another. The harness asks at each fault and at the end.
         only_leader_answers: What the system declares.
         audits: The comparisons of the replicas, in order.
-        events: The length of the history after the final reads; None if the run did not get that far.
+        events: The length of the history; None if the run did not complete its phases.
     """
 
     exits: tuple[ServerExit, ...] | None
-    states: dict[str, str]
-    last_lines: dict[str, str] = {}
-    restarting: tuple[str, ...] = ()
-    recovery: Limit | None = None
+    recovery: Limit
     overruns: tuple[Overrun, ...] = ()
-    late: tuple[str, ...] = ()
-    stalled: str = ""
-    wrote_again: bool = False
-    wrote_only_new_key: bool = False
+    probes: tuple[ProbeResult, ...] = ()
     are_nodes_assumed: bool = False
     leaders: tuple[str, ...] = ()
     only_leader_answers: bool = False
@@ -150,12 +175,43 @@ def describe_program(name: str) -> str:
     return "the server" if name == SERVER else f"the program {name}"
 
 
-def parse_servers(content: bytes) -> Servers | None:
-    """Parse `servers.json`. Returns None if it is empty or damaged."""
-    try:
-        return msgspec.json.decode(content, type=Servers)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        return None
+_FUNCTIONS: Final[Mapping[type, str]] = {
+    ServerExit: "server-exit",
+    Overrun: "overrun",
+    Audit: "audit",
+    ProbeResult: "probe",
+    Servers: "end",
+}
+_FIELDS: Final = {"server-exit": "exits", "overrun": "overruns", "audit": "audits", "probe": "probes"}
+
+
+def to_event(observation: ServerExit | Overrun | Audit | ProbeResult | Servers) -> Op:
+    """Return the event that records an observation."""
+    value = msgspec.json.decode(msgspec.json.encode(observation))
+    return Op(process=NEMESIS, type="info", f=_FUNCTIONS[type(observation)], value=value)
+
+
+def read_servers(events: Iterable[Op]) -> Servers | None:
+    """Collect the observations among some events; None if the last one is missing, or one is malformed."""
+    lists: dict[str, list[Any]] = {}
+    for op in events:
+        if op.process == NEMESIS and op.f in _FIELDS:
+            lists.setdefault(_FIELDS[op.f], []).append(op.value)
+        elif op.process == NEMESIS and op.f == _FUNCTIONS[Servers] and isinstance(op.value, dict):
+            try:
+                return msgspec.convert(op.value | lists, Servers)
+            except msgspec.ValidationError:
+                return None
+    return None
+
+
+def find_unready(events: Iterable[Op]) -> Op | None:
+    """Return the event which says that the cluster was not ready before the final reads, if there is one."""
+    for op in events:
+        is_probe = op.f == _FUNCTIONS[ProbeResult] and isinstance(op.value, dict)
+        if is_probe and op.value.get("probe") == READY and op.value.get("problem"):
+            return op
+    return None
 
 
 def excuse_kills(servers: Servers) -> Servers:
@@ -165,7 +221,7 @@ def excuse_kills(servers: Servers) -> Servers:
 
     >>> killed = ServerExit(node="n1", code=KILLED, last_lines="", started_s=0, noticed_s=1)
     >>> crashed = ServerExit(node="n2", code=1, last_lines="", started_s=0, noticed_s=1)
-    >>> servers = Servers(exits=(killed, crashed), states={}, events=None)
+    >>> servers = Servers(exits=(killed, crashed), recovery=Limit(name="recovery", seconds=9, kind="set"), events=None)
     >>> [server_exit.code for server_exit in excuse_kills(servers).exits]
     [None, 1]
     """

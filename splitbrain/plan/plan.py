@@ -112,7 +112,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         combine: Whether faults of different kinds may overlap.
         episodes: The episodes to draw faults from (`faults/schedule/episodes.py`), if `nemesis` has their kinds. They
             replace the five fields above. A plan that says nothing about faults gets the default episodes.
-        quiet_s: The pause between the final heal and the final reads. `runs/quiet_period.py` adapts it to a real
+        quiet_s: The pause between the final heal and the final reads. `runs/probes.py` adapts it to a real
             cluster.
         options: The options of the system, the workload and the environment, by name.
         check_budget_s: The deadline for all checkers together.

@@ -22,11 +22,11 @@ from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.health.exemptions import find_excuse
 from splitbrain.harness.health.exits import find_crash_before
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
-from splitbrain.harness.judging.run_facts import read_servers
+from splitbrain.harness.health.recovery import LIVENESS
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.faults import FaultWindow, fault_windows
-from splitbrain.history.servers import RUNNING, STABILITY
+from splitbrain.history.servers import RUNS, STABILITY
 from splitbrain.plan import Plan
 from splitbrain.plan.script import THERE, PlannedFault
 from splitbrain.verdicts.verdict import FAILED
@@ -146,7 +146,7 @@ def _find_crashes_before(finished: FinishedRun, identities: Collection[str]) -> 
     if finished.history is None or not finished.result.counts.ok:  # no server has worked under the tracer
         return []
     faults = fault_windows(finished.history.events)
-    servers = read_servers(finished.run)
+    servers = finished.servers
     exits = () if servers is None else servers.exits or ()
     crash_by_node: dict[str, FaultWindow] = {}
     for server_exit in exits:
@@ -162,16 +162,17 @@ def _find_crashes_before(finished: FinishedRun, identities: Collection[str]) -> 
 
 def _has_a_server_come_back(finished: FinishedRun) -> bool:
     """Whether a server that had crashed ran at the end, and had never exited by itself."""
-    servers = read_servers(finished.run)
+    servers = finished.servers
     if finished.history is None or servers is None:
         return False
     crashes = [fault for fault in fault_windows(finished.history.events) if fault.facts.crashes]
     crashed = {node for crash in crashes for node in crash.nodes}
+    failed = {result.node for result in servers.probes if not result.has_passed}
     exited = {server_exit.node for server_exit in servers.exits or ()}
-    return any(servers.states.get(node) == RUNNING for node in crashed - exited)
+    return any(result.probe == RUNS and result.node in crashed - exited - failed for result in servers.probes)
 
 
 def _have_only_servers_failed(finished: FinishedRun, identities: Collection[str]) -> bool:
     """Whether none of these anomalies breaks a guarantee about data, which no tracer could excuse."""
     anomalies = [anomaly for anomaly in finished.anomalies() if anomaly.identity in identities]
-    return all(anomaly.guarantee in (STABILITY, LOG_PATTERN) for anomaly in anomalies)
+    return all(anomaly.guarantee in (STABILITY, LIVENESS, LOG_PATTERN) for anomaly in anomalies)

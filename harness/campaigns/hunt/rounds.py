@@ -17,7 +17,6 @@ from splitbrain.harness.campaigns.hunt.states import find_states
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.health.exemptions import may_stay_down
-from splitbrain.harness.judging.run_facts import read_servers
 from splitbrain.harness.products.client_programs import WrongClientError
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve
@@ -294,7 +293,7 @@ def _explain_failed_recovery(finished: FinishedRun, events: Sequence[Op]) -> str
     result = finished.result
     if result.interrupted or result.outcome in FAILED or all(op.f != FINAL_READS for op in events):
         return ""
-    servers = read_servers(finished.run)
+    servers = finished.servers
     exits = () if servers is None else servers.exits or ()
     faults = fault_windows(events)
     if any(may_stay_down(node, faults, exits) for node in finished.plan.node_names()):

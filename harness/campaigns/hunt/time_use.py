@@ -28,6 +28,7 @@ PHASES: Final = {
     "heal": CHANGING,
     "recover": "last recovery",
     "quiet": "quiet period",
+    "confirm": "last recovery",
     "collect logs": "teardown",
     "tear down": "teardown",
     "judge": "judging",

@@ -84,9 +84,9 @@ class ClientScript(msgspec.Struct, frozen=True):
         return self
 
 
-def build_main_script(ops: Sequence[PlannedOp], workers: int, start_ns: int | None) -> Generator:
-    """Return the generator of the listed operations of the main phase. See `ClientScript` for `start_ns`."""
-    return ClientScript.of([op for op in ops if op.phase == "main"], workers, start_ns)
+def build_main_script(ops: Sequence[PlannedOp], workers: int) -> Generator:
+    """Return the generator of the listed operations of the main phase. Their times count from the history's start."""
+    return ClientScript.of([op for op in ops if op.phase == "main"], workers, start_ns=0)
 
 
 def build_final_script(ops: Sequence[PlannedOp], workers: int) -> Generator:

@@ -170,6 +170,11 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
 
     # ── what happens next ────────────────────────────────────────────────────────────────────────────────────────────
 
+    @property
+    def has_triggers(self) -> bool:
+        """Whether some faults wait for an event or a file call."""
+        return any(fault.after is not None for fault in self.faults)
+
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
         """Emit the next start or stop."""
         if not ctx.is_free(NEMESIS):

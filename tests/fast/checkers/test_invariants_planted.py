@@ -15,7 +15,8 @@ from splitbrain.harness.health.availability import Availability, measure_faults
 from splitbrain.harness.health.log_pattern import LogPattern, is_line_in_log
 from splitbrain.history import Header, History
 from splitbrain.history.faults import fault_windows
-from splitbrain.history.op import NEMESIS, NOT_WELL, Op
+from splitbrain.history.op import NEMESIS, Op
+from tests.support.made_servers import NOT_READY
 from tests.support.oracle.rechecked import verify
 
 OPEN = object()
@@ -295,7 +296,7 @@ def test_a_recovery_that_never_comes_is_too_slow_once_clients_asked_for_longer()
 
 
 def test_a_system_that_was_not_ready_in_time_recovered_too_slowly_even_with_few_requests():
-    gave_up = (14.0, NEMESIS, "info", NOT_WELL, "n1 does not answer.")
+    gave_up = (14.0, NEMESIS, "info", NOT_READY.f, NOT_READY.value)
     silent = [*UNTIL_THE_KILL_ENDS, (4.0, 1, "info", "read", None), gave_up]
     dead = timed_history(*silent, (16.0, 0, "invoke", "read", None), (16.1, 0, "fail", "read", None))
     [slow] = Availability(recovery_s_max=5.0).check(dead, Budget(10)).anomalies

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.health.evidence import RecordedRun, weigh_claims
+from splitbrain.harness.health.evidence import weigh_claims
+from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.runs.own_faults import declare_own_faults
 from splitbrain.history import Header, History
 from splitbrain.history.fault_effects import assess_faults

@@ -10,7 +10,7 @@ from splitbrain.harness.campaigns.hunt import instruments
 from splitbrain.harness.campaigns.hunt.instruments import check_instruments, without_faketime, without_tracer
 from splitbrain.harness.environments.docker import environment as docker_environment
 from splitbrain.history.faults import FaultWindow
-from splitbrain.history.servers import ServerExit
+from splitbrain.history.servers import RUNS, ProbeResult, ServerExit
 from splitbrain.plan import Plan
 from splitbrain.plan.script import THERE, PlannedFault, Trigger
 
@@ -79,9 +79,8 @@ def test_a_failed_start_after_a_crash_point_is_not_repeated(
     failed_start = ServerExit(node=node, code=1, last_lines="", started_s=2, noticed_s=3)
     monkeypatch.setattr(instruments, "resolve", lambda plan, base_image: plan)
     monkeypatch.setattr(instruments, "fault_windows", lambda _events: [crash])
-    monkeypatch.setattr(instruments, "read_servers", lambda _run: Stub(exits=(failed_start,), states={}))
     finished = finish(TRACED, "servers")
-    finished.run = None
+    finished.servers = Stub(exits=(failed_start,), probes=())
     finished.history = Stub(events=())
     finished.result.counts = Stub(ok=1)
     repeated = []
@@ -96,12 +95,11 @@ def test_the_tracer_is_not_blamed_for_a_failed_start_if_another_server_came_back
 ) -> None:
     crash = FaultWindow("kill-1", "kill", nodes=crashed, start_ns=10**9, stop_ns=2 * 10**9)
     failed_start = ServerExit(node="n1", code=1, last_lines="", started_s=2, noticed_s=3)
-    servers = Stub(exits=(failed_start,), states={"n1": "stopped", "n2": "running"})
+    servers = Stub(exits=(failed_start,), probes=[ProbeResult(probe=RUNS, node="n2", ending="passed")])
     monkeypatch.setattr(instruments, "resolve", lambda plan, base_image: plan)
     monkeypatch.setattr(instruments, "fault_windows", lambda _events: [crash])
-    monkeypatch.setattr(instruments, "read_servers", lambda _run: servers)
     finished = finish(TRACED, "servers")
-    finished.run = None
+    finished.servers = servers
     finished.history = Stub(events=())
     finished.result.counts = Stub(ok=1)
     context = Stub(cut_off_by="", execute_aside=lambda plan: finish(plan, "servers" if plan.traces_files else ""))

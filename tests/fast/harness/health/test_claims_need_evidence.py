@@ -9,8 +9,10 @@ from msgspec import structs
 
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.health.evidence import NEEDS, RecordedRun
-from splitbrain.harness.judging.run_facts import find_log_checkers, read_servers
+from splitbrain.harness.health.evidence import REQUIREMENTS
+from splitbrain.harness.health.recorded_run import RecordedRun
+from splitbrain.harness.health.upgrade import UPGRADED
+from splitbrain.harness.judging.run_facts import find_log_checkers
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.promises import find_judged, find_untested_promises
 from splitbrain.harness.runs.read_back import read_and_judge
@@ -18,7 +20,7 @@ from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.answers import MALFORMED
 from splitbrain.history.op import FINAL_READS, NEMESIS
 from splitbrain.history.reader import read_history
-from splitbrain.history.servers import NOT_LISTENING
+from splitbrain.history.servers import read_servers
 from splitbrain.verdicts.verdict import Verdict
 
 DOUBT = "a loss may be hidden"
@@ -46,13 +48,13 @@ def valid_run(tmp_path_factory):
 
 
 class RunCopy:
-    """A copy of the run, with its events and its `servers.json` as data that a test changes."""
+    """A copy of the run, with its events as data that a test changes."""
 
     def __init__(self, finished, folder):
         self.test = finished.test
         self.run = Run(shutil.copytree(finished.run.path, folder))
         self.header, *self.events = map(json.loads, self.run.history_path.read_text().splitlines())
-        self.servers = json.loads((folder / "servers.json").read_text())
+        self.servers = self.events[-1]["value"]
         self.caveats = []
         self.marker = next(event["index"] for event in self.events if event["f"] == FINAL_READS)
 
@@ -68,6 +70,11 @@ class RunCopy:
         completions = [event for event in self.events if event["process"] == NEMESIS and event.get("type") == "ok"]
         return [event["value"] for event in completions if f in event["f"]]
 
+    def observation(self, name):
+        """The value of the last event with this `f`, or of the last result of this probe."""
+        events = [event for event in self.events if event["process"] == NEMESIS and isinstance(event["value"], dict)]
+        return [event["value"] for event in events if name in (event["f"], event["value"].get("probe"))][-1]
+
     def remove(self, is_unwanted):
         """Remove events, as if they had never been recorded."""
         self.events = [event for event in self.events if not is_unwanted(event)]
@@ -80,7 +87,6 @@ class RunCopy:
 
     def save(self):
         self.run.history_path.write_text("".join(f"{json.dumps(line)}\n" for line in [self.header, *self.events]))
-        (self.run.path / "servers.json").write_text(json.dumps(self.servers))
 
     def evidence(self):
         history = read_history(self.run.history_path)
@@ -89,7 +95,7 @@ class RunCopy:
         return RecordedRun(
             history=history,
             plan=self.test.plan,
-            servers=read_servers(self.run),
+            servers=read_servers(history.events),
             unread_logs=unread,
             checked=find_judged(self.test),
             untested_promises=untested,
@@ -109,7 +115,7 @@ def change_all(values, **changes):
 
 def leave_a_replica_behind(copy):
     difference = {"key": "k1", "answers": {"n1": "7", "n2": None, "n3": "7"}}
-    copy.servers["audits"][-1].update(state="behind", behind=["n2"], differences=[difference])
+    copy.observation("audit").update(state="behind", behind=["n2"], differences=[difference])
 
 
 def refuse_all_reads(copy):
@@ -151,16 +157,14 @@ def let_one_node_answer(copy):
 
 def keep_the_cluster_unhealthy(copy):
     refuse(copy.answers(final=True))
-    marker = copy.events[copy.marker]
-    copy.events.insert(copy.marker, {**marker, "f": "not-well", "value": "no node leads"})
-    copy.renumber()
+    copy.observation("ready").update(ending="timed out", problem="no node leads")
+    copy.remove(lambda event: event["f"] == "probe" and event["value"]["probe"] == "reads")
 
 
-def refuse_writes_after_3_s_of_a_slow_run(copy):
+def accept_writes_only_after_the_workload(copy):
     writes = [answer for answer in copy.answers() if answer["f"] == "write" and answer["time"] > 3e9]
     change_all(writes, type="info", error="timeout")
-    for event in copy.events:
-        event["time"] *= 10
+    copy.observation("writes").update(failed_s=60)
 
 
 def add_a_promise_without_a_checker(copy):
@@ -194,9 +198,12 @@ def upgrade_all_nodes_at_once(copy):
     copy.renumber()
 
 
-def keep_a_server_starting(copy):
-    copy.servers["states"]["n2"] = NOT_LISTENING
-    copy.servers["recovery"] = {"name": "recovery", "seconds": 30.0, "kind": "default"}
+def never_accept_writes_again(copy):
+    copy.observation("writes").update(ending="timed out", problem="all writes failed")
+
+
+def lose_track_of_a_server(copy):
+    copy.servers["exits"] = [{"node": "n2", "code": None, "last_lines": "", "started_s": 0, "noticed_s": 1}]
 
 
 def overrun_the_default_stop(copy):
@@ -204,7 +211,7 @@ def overrun_the_default_stop(copy):
     copy.servers["overruns"] = [{"limit": limit, "node": "n2", "detail": "n2 was killed."}]
 
 
-# the name of a function in NEEDS: what takes away the evidence that it needs
+# the name of a rule of evidence: what takes away the evidence that it needs
 DAMAGES = {
     "_need_every_node_upgraded": ask_for_an_upgrade,
     "_need_service_with_mixed_versions": upgrade_all_nodes_at_once,
@@ -224,14 +231,13 @@ DAMAGES = {
     "_note_an_unchanged_leader": lambda copy: copy.servers.update(leaders=[]),
     "_need_several_nodes": let_one_node_answer,
     "_need_hops": let_one_node_answer,
-    "_need_the_whole_history": lambda copy: copy.events.pop(),
+    "_need_the_whole_history": lambda copy: copy.servers.update(events=len(copy.events) + 1),
     "_need_final_reads": lambda copy: refuse(copy.answers(final=True)),
-    "_need_a_healthy_cluster": keep_the_cluster_unhealthy,
-    "_need_writes_again": refuse_writes_after_3_s_of_a_slow_run,
-    "_need_no_stalled_part": lambda copy: copy.servers.update(stalled="no manager works"),
+    "_need_responsive_nodes": keep_the_cluster_unhealthy,
+    "_note_recovery_after_workload": accept_writes_only_after_the_workload,
     "_need_equal_replicas": leave_a_replica_behind,
-    "_need_watched_servers": lambda copy: copy.servers["states"].pop("n2"),
-    "_need_enough_time_to_recover": keep_a_server_starting,
+    "_need_watched_servers": lose_track_of_a_server,
+    "_need_passed_probes": never_accept_writes_again,
     "_need_enough_time_to_stop": overrun_the_default_stop,
     "_need_every_log": lambda copy: shutil.rmtree(copy.run.path / "nodes" / "n2"),
 }
@@ -244,12 +250,12 @@ def test_the_undamaged_run_shows_every_claim(valid_run, tmp_path):
     assert result.outcome == "valid"
     assert result.gaps == []
     assert result.claims == valid_run.result.claims
-    assert {claim.name for claim in result.claims if claim.shown} == NEEDS.keys() - {"plan", "sessions", "upgrade"}
+    assert {claim.name for claim in result.claims if claim.shown} == REQUIREMENTS.keys() - {"plan", "sessions"}
 
 
 def list_needs():
     cases = []
-    for name, needs in NEEDS.items():
+    for name, (needs, _) in [*REQUIREMENTS.items(), ("upgrade", UPGRADED)]:
         cases += [pytest.param(name, need, id=need.__name__) for need in needs]
     return cases
 
@@ -264,7 +270,7 @@ def test_a_claim_does_not_survive_the_loss_of_evidence_that_it_declares(valid_ru
     [claim] = [claim for claim in result.claims if claim.name == name]
     assert not claim.shown
     assert structs.replace(gap, rule=gap.rule or need.__name__.split("_", 2)[2]) in claim.gaps
-    assert gap.is_tolerated == (name in ("plan", "leader"))
+    assert gap.is_tolerated == need.__name__.startswith("_note_")
     if not gap.is_tolerated:
         assert result.outcome == "untested"
         assert gap.detail in result.reason
@@ -275,24 +281,23 @@ def test_a_claim_does_not_survive_the_loss_of_evidence_that_it_declares(valid_ru
 @pytest.mark.parametrize(("kind", "outcome"), [("default", "untested"), ("estimate", "untested"), ("set", "violation")])
 def test_a_cluster_that_accepts_no_write_again_is_blamed_only_with_a_limit(valid_run, tmp_path, kind, outcome):
     copy = RunCopy(valid_run, tmp_path / "run")
-    limit = {"name": "recovery", "seconds": 15.0, "kind": kind}
-    copy.servers["overruns"] = [{"limit": limit, "detail": "No write was accepted."}]
+    copy.servers["recovery"]["kind"] = kind
+    never_accept_writes_again(copy)
     copy.save()
     _, result = read_and_judge(copy.test, copy.run.path)
     assert result.outcome == outcome
     assert not any("healthy" in claim.shown for claim in result.claims)
 
 
-@pytest.mark.parametrize("content", [None, b"", b"{}", b'{"exits": [], "states": {"n1": "runn', b"\xff\xfe"])
-def test_a_run_is_untested_without_a_readable_record_of_its_servers(valid_run, tmp_path, content):
+@pytest.mark.parametrize("position", [-1, -2])
+@pytest.mark.parametrize("value", [None, {}, {"exits": 7}, "text"])
+def test_a_run_is_untested_without_a_readable_record_of_its_servers(valid_run, tmp_path, position, value):
     copy = RunCopy(valid_run, tmp_path / "run")
-    file = copy.run.path / "servers.json"
-    file.unlink()
-    if content is not None:
-        file.write_bytes(content)
+    copy.events[position]["value"] = value
+    copy.save()
     _, result = read_and_judge(copy.test, copy.run.path)
     assert result.outcome == "untested"
-    assert "servers.json is missing or damaged" in result.reason
+    assert "Nothing says whether servers exited" in result.reason
 
 
 @pytest.mark.parametrize("f", ["start-partition", "stop-partition", "start-kill", "stop-kill"])

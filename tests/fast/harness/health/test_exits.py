@@ -5,14 +5,16 @@ from dataclasses import replace
 
 import pytest
 
+from splitbrain.harness.health.exemptions import may_stay_down
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.faults import FaultWindow
-from splitbrain.history.servers import NOT_LISTENING, ServerExit, Servers
+from splitbrain.history.servers import ServerExit
 from splitbrain.history.upgrades import NodeUpgrade
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
+from tests.support.made_servers import make_servers
 
 SECOND_NS = 10**9
 
@@ -50,7 +52,7 @@ def fault(kind, node="n2"):
 )
 def test_only_a_fault_that_affected_the_server_excuses_its_exit(faults, started_s, noticed_s, is_finding):
     server_exit = ServerExit(node="n2", code=1, last_lines="oh", started_s=started_s, noticed_s=noticed_s)
-    verdict = check_servers(Servers(exits=(server_exit,), states={"n2": "stopped"}, events=1), faults)
+    verdict = check_servers(make_servers(exits=(server_exit,), events=1), faults)
     assert (verdict is not None) == is_finding
 
 
@@ -58,21 +60,15 @@ def test_an_exit_names_the_crash_after_which_the_server_was_started():
     server_exit = ServerExit(node="n2", code=1, last_lines="oh", started_s=19.5, noticed_s=21)
     crash = replace(fault("power"), crash_point="just after `log` is renamed")
     faults = [crash, fault("kill", node="n1"), fault("partition")]
-    (anomaly,) = check_servers(Servers(exits=(server_exit,), states={"n2": "stopped"}, events=1), faults).anomalies
+    (anomaly,) = check_servers(make_servers(exits=(server_exit,), events=1), faults).anomalies
     assert "That start followed a power failure at 10.0 s, just after `log` is renamed. " in anomaly.sentence
 
 
 def test_an_exit_after_a_power_failure_says_what_was_torn_and_quotes_no_line_of_the_process_before():
     server_exit = ServerExit(node="n2", code=1, last_lines="all well / oh", reason="oh", started_s=19.5, noticed_s=21)
     crash = replace(fault("power"), file_damage=(("n1", "vote is torn"), ("n2", "log is torn")))
-    (anomaly,) = check_servers(Servers(exits=(server_exit,), states={"n2": "stopped"}, events=1), [crash]).anomalies
+    (anomaly,) = check_servers(make_servers(exits=(server_exit,), events=1), [crash]).anomalies
     assert anomaly.sentence.endswith("at 10.0 s. On its disk, log is torn. Its log says: oh")
-
-
-def test_a_server_that_is_not_back_names_its_last_crash():
-    servers = Servers(exits=(), states={"n2": NOT_LISTENING}, events=1)
-    (anomaly,) = check_servers(servers, [fault("kill"), fault("power", node="n1")]).anomalies
-    assert "Its last crash was a kill at 10.0 s." in anomaly.sentence
 
 
 @pytest.mark.parametrize(
@@ -87,19 +83,18 @@ def test_a_server_that_is_not_back_names_its_last_crash():
 )
 def test_an_exit_names_no_crash_if_another_start_lies_between(started_s, earlier_exits, upgrades):
     server_exit = ServerExit(node="n2", code=1, last_lines="oh", started_s=started_s, noticed_s=41)
-    servers = Servers(exits=(*earlier_exits, server_exit), states={"n2": "stopped"}, events=1)
+    servers = make_servers(exits=(*earlier_exits, server_exit), events=1)
     assert "That start followed" not in check_servers(servers, [fault("kill")], upgrades).anomalies[-1].sentence
 
 
 def test_a_server_may_stop_after_a_random_failure_of_its_simulated_disk():
     server_exit = ServerExit(node="n2", code=1, last_lines="oh", has_bad_disk=True, started_s=0, noticed_s=15)
-    assert check_servers(Servers(exits=(server_exit,), states={"n2": "stopped"}, events=1), []) is None
+    assert check_servers(make_servers(exits=(server_exit,), events=1), []) is None
 
 
 def test_a_server_with_damaged_files_need_not_listen():
-    servers = Servers(exits=(), states={"n2": NOT_LISTENING}, events=1)
-    assert check_servers(servers, [fault("corrupt")]) is None
-    assert check_servers(servers, [fault("kill")]).answer == "invalid"
+    assert may_stay_down("n2", [fault("corrupt")])
+    assert not may_stay_down("n2", [fault("kill")])
 
 
 class CrashingSystem(LeaderFollower):
@@ -170,5 +165,5 @@ def test_a_server_that_hangs_after_a_restart_did_not_come_back(tmp_path):
     finished = run(HangingSystem(), tmp_path, {"kind": "kill", "at_s": 1.0, "duration_s": 0.3, "target": "n3"})
     [anomaly] = finished.anomalies()
     assert anomaly.name == "server-not-back"
-    assert anomaly.sentence.startswith("n3: ")
+    assert anomaly.sentence.startswith("n3 had not recovered")
     assert anomaly.sentence.endswith("waiting for the lock")

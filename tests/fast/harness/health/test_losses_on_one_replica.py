@@ -12,11 +12,11 @@ from splitbrain.history import History
 from splitbrain.history.audits import Audit, Difference
 from splitbrain.history.header import Header
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
-from splitbrain.history.servers import Servers
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 from tests.support.made_histories import Story
+from tests.support.made_servers import make_servers
 
 
 def counts(verdict, history, servers):
@@ -44,13 +44,13 @@ def test_a_write_is_lost_unless_a_replica_shows_its_value(written, answers, is_l
     verdict = Verdict(checker="durability", answer="invalid", summary="", anomalies=(loss,), kinds=(kind,))
     difference = Difference(key="k", answers=answers)
     audit = Audit(began_s=0, ended_s=1, state="behind", is_final=True, differences=(difference,))
-    servers = Servers(exits=(), states={}, events=None, audits=(audit,))
+    servers = make_servers(events=None, audits=(audit,))
     assert counts(verdict, history, servers) == is_lost
 
 
 def test_a_replica_that_is_silent_in_the_final_audit_is_named():
     audit = Audit(began_s=0, ended_s=1, state="agreed", is_final=True, nodes=("n1", "n2"), silent=("n3",))
-    [gap] = find_gaps(Servers(exits=(), states={}, events=None, audits=(audit,), recovery=Lifecycle().recovery), [])
+    [gap] = find_gaps(make_servers(events=None, audits=(audit,), recovery=Lifecycle().recovery), [])
     assert "n3 did not answer" in gap.detail
 
 
@@ -70,5 +70,5 @@ def test_a_replica_that_is_behind_fails_to_converge_only_if_a_limit_is_set(state
     audit = Audit(
         began_s=0, ended_s=15, state=state, is_final=True, is_overdue=True, behind=("n2",), differences=(difference,)
     )
-    servers = Servers(exits=(), states={}, events=None, audits=(audit,), recovery=Lifecycle(recover_s=limit_s).recovery)
+    servers = make_servers(events=None, audits=(audit,), recovery=Lifecycle(recover_s=limit_s).recovery)
     assert counts(verdict, history, servers) == is_violation

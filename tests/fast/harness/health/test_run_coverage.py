@@ -5,12 +5,13 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.health.coverage import Coverage
-from splitbrain.harness.health.evidence import SUCCESSES_MIN, RecordedRun, weigh_claims
-from splitbrain.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL
-from splitbrain.history.servers import Servers
+from splitbrain.harness.health.evidence import SUCCESSES_MIN, weigh_claims
+from splitbrain.harness.health.recorded_run import RecordedRun
+from splitbrain.history.op import FINAL_READS, INTERRUPTED, NEMESIS
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault, Trigger
 from tests.support.made_histories import Story
+from tests.support.made_servers import NOT_READY, make_servers
 
 
 def weigh(
@@ -21,8 +22,7 @@ def weigh(
     )
     if workload == "session":
         evidence["checked"] = {"read-your-writes", "monotonic-reads"}
-    states = dict.fromkeys(plan.node_names(), "running")
-    servers = Servers(exits=(), states=states, events=len(story.events), only_leader_answers=only_leader_answers)
+    servers = make_servers(events=len(story.events), only_leader_answers=only_leader_answers)
     return {
         claim.name: claim
         for claim in weigh_claims(RecordedRun(history=story.history(), plan=plan, servers=servers, **evidence))
@@ -67,7 +67,7 @@ def test_a_run_with_all_its_evidence_says_how_strong_it_is():
         "All 3 nodes answered.",
         "Checked 2 reads after a write on another node.",
         "Checked 2 reads after a read on another node.",
-        "The cluster was healthy at the end.",
+        "The cluster served at the end; the recovery of writes was not tested. Time to recover: writes 0.00 s.",
         "No server exited unasked.",
     ]
 
@@ -336,7 +336,7 @@ def story_with_final_reads(*ends, not_well=False):
     for number in range(len(ends)):
         story.write(1, number, key=number)
     if not_well:
-        story.event(NEMESIS, "info", NOT_WELL, "n1 does not answer.")
+        story.event(NEMESIS, "info", NOT_READY.f, NOT_READY.value)
     story.event(NEMESIS, "info", FINAL_READS)
     for number, end in enumerate(ends):
         story.read(1, number, key=number, end=end)
@@ -359,7 +359,7 @@ def test_a_cluster_that_never_recovered_was_not_tested():
     story = Story()
     story.event(1, "invoke", "acquire")
     story.event(1, "ok", "acquire", 1)
-    story.event(NEMESIS, "info", NOT_WELL, "n1 does not answer.")
+    story.event(NEMESIS, "info", NOT_READY.f, NOT_READY.value)
     story.event(NEMESIS, "info", FINAL_READS)
     story.event(1, "invoke", "acquire")
     story.event(1, "fail", "acquire", error="unreachable")

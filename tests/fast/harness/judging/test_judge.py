@@ -15,10 +15,10 @@ from splitbrain.harness.judging.outcome import build_failed_result, count_outcom
 from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.history import Header, History
 from splitbrain.history.op import NEMESIS, Op
-from splitbrain.history.servers import Servers
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault, Trigger
 from splitbrain.verdicts.verdict import Anomaly, Verdict
+from tests.support.made_servers import make_servers
 
 
 @dataclass
@@ -79,7 +79,7 @@ def judge_as_run(history, plan, checkers, repeat="", **options):
     events = list(history.events)
     if all(op.f != "final-reads" for op in events):
         events.append(Op(index=len(events), time=events[-1].time, process=NEMESIS, type="info", f="final-reads"))
-    servers = Servers(exits=(), states=dict.fromkeys(plan.node_names(), "running"), events=len(events))
+    servers = make_servers(events=len(events))
     return judge(history_of(*events), checkers, Budget(10), RunFacts(plan, servers, repeat=repeat, **options))
 
 

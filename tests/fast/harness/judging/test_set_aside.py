@@ -14,11 +14,12 @@ from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.history import Header, History
 from splitbrain.history.exit_reasons import find_exit_reason
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
-from splitbrain.history.servers import ServerExit, Servers
+from splitbrain.history.servers import ServerExit
 from splitbrain.plan import Plan
 from splitbrain.promises.explain import RunPromises
 from splitbrain.promises.table import Break, PromiseTable, stale_reads
 from splitbrain.verdicts.fault_facts import find_facts
+from tests.support.made_servers import make_servers
 
 
 def call(f, value, node="n1", error=None):
@@ -144,7 +145,7 @@ def test_an_exception_below_a_warning_is_not_why_a_server_exited():
 def identify_exit(log, code=2):
     reason = find_exit_reason(log, code)
     server_exit = ServerExit(node="n1", code=code, last_lines="", reason=reason, started_s=0, noticed_s=1)
-    return check_servers(Servers(exits=(server_exit,), states={}, events=1), []).anomalies[0].identity
+    return check_servers(make_servers(exits=(server_exit,), events=1), []).anomalies[0].identity
 
 
 @pytest.mark.parametrize(

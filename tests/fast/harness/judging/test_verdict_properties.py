@@ -153,7 +153,8 @@ def remove_tail(run):
 
 
 def remove_record_of_servers(run):
-    (run.path / "servers.json").unlink()
+    lines = run.history_path.read_text().splitlines(keepends=True)
+    run.history_path.write_text("".join(lines[:-1]))
 
 
 @pytest.mark.parametrize("remove", [remove_logs, remove_fault_proofs, remove_tail, remove_record_of_servers])

@@ -7,10 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.products.fresh_keys import FreshKeys
-from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.run_clients import RunClients
 from splitbrain.history.op import Op
 from splitbrain.history.scans import select_rows
 from splitbrain.interfaces.protocols import Cluster
@@ -71,8 +70,7 @@ def test_a_server_with_a_folder_of_its_own_gets_other_keys_in_each_run(
 
     monkeypatch.setattr(test.system.find_clients(), "open", lambda *_arguments: KeyCollector())
     for name in ("first", "second"):
-        controller = Controller(Run(tmp_path / name), test.plan, test.build_environment(), test.system, test.workload)
-        client = controller._open_client(Cluster(), Streams(1), "n1", 0, hops=False)
+        client = RunClients(test, Cluster(), Streams(1), name).open_for_worker(0, 0, timeout_s=1)
         asyncio.run(client.invoke(Op(process=0, f="read", key="k1")))
     expected = {"first-k1", "second-k1"} if is_fresh else {"k1"}
     assert keys == expected

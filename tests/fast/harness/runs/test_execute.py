@@ -147,11 +147,12 @@ def test_after_sigterm_the_history_ends_with_its_mark_even_if_a_product_swallows
         with swallowing:
             await asyncio.sleep(1)
 
-    monkeypatch.setattr(Controller, "_recover", recover)
+    monkeypatch.setattr(Controller, "_wait_for", recover)
     with pytest.raises(RunInterrupted) as caught:
         execute(resolve(SHORT), tmp_path)
     events = caught.value.finished.history.events
-    assert events[-1].value == "the run was told to end at once"
+    assert events[-2].value == "the run was told to end at once"
+    assert caught.value.finished.servers.events is None
     assert all(op.f != FINAL_READS for op in events)
 
 

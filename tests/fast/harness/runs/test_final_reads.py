@@ -3,9 +3,9 @@
 import asyncio
 
 from splitbrain.generator import repeat
-from splitbrain.harness.runs import controller
+from splitbrain.harness.runs import driver
 from splitbrain.harness.testing.plans import run_plan
-from splitbrain.history.op import READS_CUT, Op
+from splitbrain.history.op import OBSERVATIONS, READS_CUT, Op
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 from splitbrain.workloads import read_back
 from splitbrain.workloads.register import RegisterWorkload
@@ -70,7 +70,7 @@ def test_final_reads_that_never_end_are_stopped(monkeypatch):
         def final_reads(self, plan, events):
             return repeat(Op(f="read", key="k0"))
 
-    monkeypatch.setattr(controller, "FINAL_READS_S", 0.2)
+    monkeypatch.setattr(driver, "FINAL_READS_S", 0.2)
     run = run_plan(PLAN, system=FakeTables(replicated=True), workload=Endless())
-    assert run.history.events[-1].f == READS_CUT
+    assert [op.f for op in run.history.events if op.f not in OBSERVATIONS][-1] == READS_CUT
     assert run.result.outcome == "valid"

@@ -57,6 +57,6 @@ def test_all_clients_are_patient_in_the_final_reads():
     system = FakeTable(latency_s)
     events = run_plan(PLAN | {"time_limit_s": 0.5}, system=system).history.events
     final_index = next(op.index for op in events if op.f == FINAL_READS)
-    final_reads = events[final_index + 1 :]
+    final_reads = [op for op in events[final_index:] if op.is_client()]
     assert {op.type for op in final_reads} == {"invoke", "ok"}
     assert len({op.process for op in final_reads}) == 10

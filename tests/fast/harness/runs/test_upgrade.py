@@ -8,16 +8,17 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.base.errors import PlanError, SetupError
-from splitbrain.harness.health.evidence import RecordedRun, weigh_claims
+from splitbrain.harness.health.evidence import weigh_claims
 from splitbrain.harness.health.exits import check_servers
+from splitbrain.harness.health.recorded_run import RecordedRun
+from splitbrain.harness.health.upgrade import UPGRADED
 from splitbrain.harness.products.own_server import OwnServer
-from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.runs.upgrade import RollingUpgrade
 from splitbrain.history.circumstances import ClusterStatus
-from splitbrain.history.op import NEMESIS, STOPPED
-from splitbrain.history.servers import ServerExit, Servers
+from splitbrain.history.op import NEMESIS
+from splitbrain.history.servers import ServerExit
 from splitbrain.history.upgrades import UPGRADE, find_upgrades, make_upgrade_event
 from splitbrain.interfaces.protocols import Cluster, StopsProcesses
 from splitbrain.interfaces.system import System
@@ -28,6 +29,7 @@ from splitbrain.reports.story.nodes import describe_versions
 from tests.support import idle_time
 from tests.support.made_histories import Story
 from tests.support.made_runs import result_of, stale_anomaly
+from tests.support.made_servers import make_servers
 
 NODES = ("n1", "n2", "n3")
 PLAN = Plan(system="store", nodes=3, nemesis=(), time_limit_s=30, options={"upgrade_to": "1.1", "image": ""})
@@ -187,7 +189,7 @@ def run_upgrade(cluster, *, system=None, plan=PLAN, occupied=(), main_s=60.0):
             plan, system or FakeStore(), cluster, nemesis, cluster_status, record, shifts_clocks=True
         )
         await upgrade.begin()
-        async with upgrade.rolling(announced.append, asyncio.Event()):
+        async with upgrade.rolling(announced.append, on_failure=lambda: None):
             await asyncio.sleep(main_s)
         await asyncio.sleep(5)
         await upgrade.confirm_last()
@@ -202,7 +204,7 @@ def list_steps(upgrades):
 
 
 def check_exits(cluster):
-    return check_servers(Servers(exits=tuple(cluster.exits), states={}, events=None), [])
+    return check_servers(make_servers(exits=tuple(cluster.exits), events=None), [])
 
 
 def test_one_node_is_down_at_a_time_and_the_leader_comes_last():
@@ -312,14 +314,6 @@ def test_a_new_version_that_also_exits_without_libfaketime_is_accused():
     assert "code 2" in anomaly.sentence
 
 
-@pytest.mark.parametrize(("interrupts", "is_interruption"), [(0, False), (1, True)])
-def test_an_upgrade_that_fails_is_no_interruption(interrupts, is_interruption):
-    controller = Controller(run=None, plan=PLAN, environment=None, system=FakeStore(), workload=None)
-    controller._upgrade = object()
-    controller.interrupt_count = interrupts
-    assert controller._describe_stop().startswith(STOPPED) != is_interruption
-
-
 # ── what a run must show ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -347,7 +341,7 @@ def make_history(last_steps, *, serves=True):
 
 
 def find_upgrade_claim(history):
-    claims = weigh_claims(RecordedRun(history, PLAN, None))
+    claims = weigh_claims(RecordedRun(history, PLAN, None), [("upgrade", UPGRADED)])
     return next(claim for claim in claims if claim.name == "upgrade")
 
 
@@ -410,7 +404,7 @@ def test_both_versions_must_serve_in_one_mix(serving, has_fault, tolerated):
 def test_an_exit_says_whether_it_was_the_new_version(started_s, is_new):
     server_exit = ServerExit(node="n1", code=1, last_lines="bad file", started_s=started_s, noticed_s=2)
     upgrades = find_upgrades(make_history(("started",)).events).values()
-    verdict = check_servers(Servers(exits=(server_exit,), states={}, events=None), [], upgrades)
+    verdict = check_servers(make_servers(exits=(server_exit,), events=None), [], upgrades)
     assert verdict.anomalies[0].sentence.startswith("After the upgrade, n1") == is_new
 
 

@@ -13,9 +13,9 @@ from splitbrain.harness.runs.audit import CONFIRM_S, HOLD_S, Auditor
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.replicas import FIRST_MARK
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.unrecorded import UnrecordedClients
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.recorder import Recorder
-from splitbrain.history.servers import Servers
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.product_protocol import Digest
 from splitbrain.interfaces.system import System
@@ -25,6 +25,7 @@ from splitbrain.system_under_test.leader_follower.core.store import StateMachine
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 from splitbrain.workloads.register import WORKLOAD
 from tests.support.fake_machines import run_virtual
+from tests.support.made_servers import make_servers
 
 NODES = ("n1", "n2", "n3")
 NEVER = math.inf
@@ -142,7 +143,7 @@ class Audited:
             self.cluster,
             self.recorder,
             options={},
-            open_client=lambda node, _: Client(self.cluster, node),
+            clients=UnrecordedClients(lambda node, _: Client(self.cluster, node), plan.op_timeout_s),
             key_prefix="",
         )
 
@@ -159,6 +160,12 @@ class Audited:
             asyncio.get_running_loop().call_later(arrives_in_s, append)
             self.recorder.record(write.info("timeout"))
 
+    async def audit_finally(self):
+        while not await self.auditor.continue_final_audit():
+            if self.auditor.has_ended:
+                return
+            await asyncio.sleep(0.1)
+
     def strike(self, f):
         fault = self.recorder.record(Op(process=NEMESIS, f=f, value={}))
         self.recorder.record(fault.ok({"fault": "kill-1", "kind": "kill", "nodes": ["n2"]}))
@@ -166,7 +173,7 @@ class Audited:
     @property
     def servers(self):
         audits = tuple(self.auditor.audits)
-        return Servers(exits=(), states={}, recovery=self.system.lifecycle.recovery, audits=audits, events=0)
+        return make_servers(recovery=self.system.lifecycle.recovery, audits=audits, events=0)
 
     @property
     def outcome(self):
@@ -185,7 +192,7 @@ def audit_at_the_end(system, folder):
             for number in range(10):
                 run.write(f"w{number}", number)
                 await asyncio.sleep(60 if number == 4 else 0)
-            await run.auditor.audit_finally()
+            await run.audit_finally()
         return run
 
     return run_virtual(work())
@@ -253,7 +260,7 @@ def audit_after_a_kill(system, folder):
                     run.write(f"w{number}", number)
                 run.strike("stop-kill")
                 await asyncio.sleep(20)
-            await run.auditor.audit_finally()
+            await run.audit_finally()
         [(is_held, held_s), (is_still_held, released_s), *_] = announcements
         assert is_held
         assert not is_still_held
@@ -328,7 +335,7 @@ def test_replicas_are_accused_exactly_if_their_data_differs_once_all_is_applied(
                         run.strike("stop-kill")
                     await asyncio.sleep(draw.uniform(0, 1))
             await asyncio.sleep(12)  # until the leader has the last write
-            await run.auditor.audit_finally()
+            await run.audit_finally()
         await asyncio.sleep(100)
         differing = {key for key, _ in run.cluster.data("n1").items() ^ run.cluster.data("n3").items()}
         if kind is not ByDigests:

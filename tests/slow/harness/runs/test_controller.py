@@ -3,7 +3,7 @@
 import asyncio
 import os
 import signal
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 
 import pytest
 
@@ -11,13 +11,16 @@ from splitbrain.base.errors import InfrastructureError, SetupError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.judging.judge import judge
-from splitbrain.harness.judging.run_facts import RunFacts, read_servers
+from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.harness.runs.controller import Controller
+from splitbrain.harness.runs.monitors import early_stop
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.history.op import FINAL_READS, INTERRUPTED, NOT_WELL, READS_CUT
+from splitbrain.harness.runs.resolve import Test
+from splitbrain.history.op import FINAL_READS, INTERRUPTED, OBSERVATIONS, READS_CUT
 from splitbrain.history.reader import read_history
-from splitbrain.history.servers import ServerExit
-from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.history.servers import ServerExit, find_unready, read_servers
+from splitbrain.interfaces.environment_kind import Environment, environment_traits
+from splitbrain.interfaces.lifecycle import DEFAULT_LIMITS_S
 from splitbrain.interfaces.protocols import Cluster
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
@@ -25,7 +28,18 @@ from splitbrain.workloads.register import WORKLOAD
 from tests.support import idle_time
 
 SETTINGS = {option.name: option.default for option in WORKLOAD.options}
-PHASES = ["provision", "set up", "main", "heal", "recover", "quiet", "final reads", "collect logs", "tear down"]
+PHASES = [
+    "provision",
+    "set up",
+    "main",
+    "heal",
+    "recover",
+    "quiet",
+    "final reads",
+    "confirm",
+    "collect logs",
+    "tear down",
+]
 
 
 class FakeProcesses:
@@ -154,13 +168,17 @@ class RecordingObserver(Observer):
 
 @pytest.fixture
 def make_controller(tmp_path, monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.runs.quiet_period.SILENCE_S", 0.1)
+    monkeypatch.setattr("splitbrain.harness.runs.probes.SILENCE_S", 0.1)
+
+    monkeypatch.setattr("splitbrain.interfaces.lifecycle.Lifecycle.grace_s", 0.0)
+    monkeypatch.setitem(DEFAULT_LIMITS_S, "recovery", 0.5)
 
     def build(**changes):
         settings = {"nemesis": (), "nodes": 3, "rate": 300.0, "time_limit_s": 0.5, "quiet_s": 0.05, "seed": 1} | changes
         plan = Plan(**settings, options=dict(SETTINGS))
         run = create_run(tmp_path, plan)
-        return Controller(run, plan, FakeEnvironment(), FakeSystem(), WORKLOAD, [RecordingObserver()])
+        test = Test(plan, FakeSystem(), WORKLOAD, environment_traits("local"), checkers=())
+        return Controller(test, FakeEnvironment(), run, [RecordingObserver()])
 
     return build
 
@@ -170,9 +188,9 @@ def test_a_run_goes_through_its_phases_and_undoes_everything(make_controller):
     controller.execute()
     assert controller.observers[0].phases == PHASES
     assert controller.environment.undone == controller.environment.made
-    assert all(client.closed for client in controller.system.clients)
-    assert (controller.run.path / "nodes" / "n2" / "server.log").read_text() == "hello\n"
-    history = read_history(controller.run.history_path)
+    assert all(client.closed for client in controller.test.system.clients)
+    assert (controller.directory.path / "nodes" / "n2" / "server.log").read_text() == "hello\n"
+    history = read_history(controller.directory.history_path)
     assert list(history.events) == controller.observers[0].events
     assert history.header.model == "cas-register"
     kinds = {event.f for event in history.events}
@@ -182,9 +200,11 @@ def test_a_run_goes_through_its_phases_and_undoes_everything(make_controller):
 def test_the_last_faults_are_lifted_before_the_final_reads(make_controller):
     controller = make_controller(nemesis=("kill",), interval_s=0.05, duration_s=30.0)
     controller.execute()
-    events = read_history(controller.run.history_path).events
+    events = read_history(controller.directory.history_path).events
     lifted = max(event.index for event in events if event.f == "stop-kill" and event.type == "ok")
-    assert [event.f for event in events[lifted + 1 :] if not event.is_client()] == [FINAL_READS]
+    assert [event.f for event in events[lifted + 1 :] if not event.is_client() and event.f not in OBSERVATIONS] == [
+        FINAL_READS
+    ]
     assert any(event.f == "read" for event in events[lifted + 1 :])
     assert set(controller.environment.made[0].processes.states.values()) == {"running"}
 
@@ -192,7 +212,7 @@ def test_the_last_faults_are_lifted_before_the_final_reads(make_controller):
 def test_every_written_key_is_read_last(make_controller):
     controller = make_controller()
     controller.execute()
-    events = read_history(controller.run.history_path).events
+    events = read_history(controller.directory.history_path).events
     written = {event.key for event in events if event.f in ("write", "cas")}
     assert {event.key for event in events[-2 * 10 * len(written) :] if event.f == "read"} == written
 
@@ -207,12 +227,12 @@ def test_a_cluster_that_cannot_be_made_is_an_infrastructure_error(make_controlle
 
 def test_a_system_that_does_not_come_up_still_leaves_its_logs_and_nothing_else(make_controller):
     controller = make_controller()
-    controller.system.ready_error = SetupError("No leader within 85 s.")
+    controller.test.system.ready_error = SetupError("No leader within 85 s.")
     with pytest.raises(SetupError, match="No leader"):
         controller.execute()
     assert controller.observers[0].phases == ["provision", "set up", "collect logs", "tear down"]
     assert controller.environment.undone == controller.environment.made
-    assert (controller.run.path / "nodes" / "n1" / "server.log").exists()
+    assert (controller.directory.path / "nodes" / "n1" / "server.log").exists()
 
 
 def test_a_run_completes_even_if_its_logs_cannot_be_collected(make_controller):
@@ -220,7 +240,7 @@ def test_a_run_completes_even_if_its_logs_cannot_be_collected(make_controller):
     controller.environment.logs_fail = True
     controller.execute()
     assert controller.observers[0].phases == PHASES
-    assert "logs-missing" in (controller.run.path / "log.jsonl").read_text()
+    assert "logs-missing" in (controller.directory.path / "log.jsonl").read_text()
 
 
 class InterruptingObserver(RecordingObserver):
@@ -244,8 +264,8 @@ def test_the_first_interrupt_ends_the_main_phase_but_keeps_the_final_reads(make_
     controller.execute()
     assert controller.environment.loop.time() < 10
     assert controller.observers[0].phases == PHASES
-    assert controller.interrupt_count == 1
-    events = read_history(controller.run.history_path).events
+    assert controller.interrupts.count == 1
+    events = read_history(controller.directory.history_path).events
     assert [op.value for op in events if op.f == "interrupted"] == ["the main phase ended early"]
     assert controller.environment.undone == controller.environment.made
 
@@ -258,7 +278,7 @@ def test_the_second_interrupt_goes_straight_to_the_exit(make_controller):
     assert phases[-2:] == ["collect logs", "tear down"]
     assert "final reads" not in phases
     assert controller.environment.undone == controller.environment.made
-    assert len(read_history(controller.run.history_path).events) == len(controller.observers[0].events)
+    assert len(read_history(controller.directory.history_path).events) == len(controller.observers[0].events)
 
 
 def test_the_signal_handlers_are_put_back(make_controller):
@@ -267,32 +287,34 @@ def test_the_signal_handlers_are_put_back(make_controller):
     assert signal.getsignal(signal.SIGINT) is before
 
 
-def test_a_violation_ends_the_main_phase_and_the_later_phases_still_run(make_controller):
+def test_a_violation_ends_the_main_phase_and_the_later_phases_still_run(make_controller, monkeypatch):
     def find_violation(op):
         if op.index == 9:
             return "linearizability was broken by operation 7: a sentence."
         return None
 
     controller = make_controller(time_limit_s=60.0)
-    controller.find_violation = find_violation
+    monkeypatch.setattr(early_stop, "watch_for_violation", lambda *_: nullcontext(find_violation))
+    controller.monitors = [early_stop.StopAtViolation]
     controller.execute()
     assert controller.environment.loop.time() < 10
     assert controller.observers[0].phases == PHASES
-    events = read_history(controller.run.history_path).events
+    events = read_history(controller.directory.history_path).events
     (stopped,) = [op for op in events if op.f == "interrupted"]
     assert stopped.value == "stopped: linearizability was broken by operation 7: a sentence."
     assert any(op.f == "read" for op in events[stopped.index :])
 
 
-def test_a_watch_that_fails_is_dismissed_and_the_run_goes_on(make_controller):
+def test_a_watch_that_fails_is_dismissed_and_the_run_goes_on(make_controller, monkeypatch):
     def watch(_op):
         raise ValueError("oh")
 
     controller = make_controller()
-    controller.find_violation = watch
+    monkeypatch.setattr(early_stop, "watch_for_violation", lambda *_: nullcontext(watch))
+    controller.monitors = [early_stop.StopAtViolation]
     controller.execute()
-    assert "The watch for violations failed: ValueError: oh" in controller.problems
-    assert "interrupted" not in {op.f for op in read_history(controller.run.history_path).events}
+    assert "The watch for violations failed: ValueError: oh" in controller.controls.interpreter.problems
+    assert "interrupted" not in {op.f for op in read_history(controller.directory.history_path).events}
 
 
 @pytest.mark.parametrize("ready", [True, False])
@@ -301,23 +323,23 @@ def test_a_cluster_that_answers_nothing_after_the_last_fault_was_not_tested(make
         def on_phase(self, name):
             super().on_phase(name)
             if name == "heal":
-                for part in (controller.system, *controller.system.clients):
+                for part in (controller.test.system, *controller.test.system.clients):
                     part.values = None  # so that each operation raises
-                controller.system.ready_error = None if ready else SetupError("no answer from n1.")
+                controller.test.system.ready_error = None if ready else SetupError("no answer from n1.")
 
     controller = make_controller()
     controller.observers = [KillingObserver()]
     controller.execute()
-    plan = controller.plan
-    history = read_history(controller.run.history_path)
-    result = judge(history, [], Budget(10), RunFacts(plan, read_servers(controller.run)))
+    plan = controller.test.plan
+    history = read_history(controller.directory.history_path)
+    result = judge(history, [], Budget(10), RunFacts(plan, read_servers(history.events)))
     assert result.outcome == "untested"
     assert "final reads succeeded" in result.reason
 
 
 def test_a_system_that_has_not_recovered_is_still_read_and_the_result_notes_it(make_controller):
     controller = make_controller()
-    ready = controller.system.wait_ready
+    ready = controller.test.system.wait_ready
     timeouts = []
 
     async def wait_ready(cluster, options, timeout_s):
@@ -326,15 +348,15 @@ def test_a_system_that_has_not_recovered_is_still_read_and_the_result_notes_it(m
             raise SetupError("n3 was still behind n1.")
         await ready(cluster, options, timeout_s)
 
-    controller.system.wait_ready = wait_ready
+    controller.test.system.wait_ready = wait_ready
     controller.execute()
-    history = read_history(controller.run.history_path)
-    index = next(op.index for op in history.events if op.f == NOT_WELL)
-    assert history.events[index].value == "n3 was still behind n1."
+    history = read_history(controller.directory.history_path)
+    index = find_unready(history.events).index
+    assert history.events[index].value["problem"] == "n3 was still behind n1"
     assert any(op.f == "read" and op.type == "ok" for op in history.events[index:])
     assert controller.observers[0].phases == PHASES
-    plan = controller.plan
-    result = judge(history, WORKLOAD.checkers(plan), Budget(10), RunFacts(plan, read_servers(controller.run)))
+    plan = controller.test.plan
+    result = judge(history, WORKLOAD.checkers(plan), Budget(10), RunFacts(plan, read_servers(history.events)))
     assert result.outcome == "valid"
     assert "had not recovered when the final reads began" in result.truncated
     assert "n3 was still behind n1" in result.truncated
@@ -358,14 +380,14 @@ def test_a_lost_node_is_an_infrastructure_error_but_a_stopped_server_is_only_rec
             raise InfrastructureError("n2: its container does not run any more.")
         return "running"
 
-    controller.system.wait_ready = wait_ready
+    controller.test.system.wait_ready = wait_ready
     if gone:
         with pytest.raises(InfrastructureError, match="n2: its container does not run any more"):
             controller.execute()
     else:
         controller.execute()
-        messages = [op.value for op in read_history(controller.run.history_path).events if op.f == NOT_WELL]
-        assert messages == ["no answer from n2. Servers: n2 stopped."]
+        unready = find_unready(read_history(controller.directory.history_path).events)
+        assert unready.value["problem"] == "no answer from n2. Servers: n2 stopped"
     assert controller.environment.undone == controller.environment.made
 
 
@@ -375,21 +397,21 @@ async def hang(_client, _op):
 
 def test_faults_are_lifted_at_the_time_limit_while_clients_still_wait(make_controller, monkeypatch):
     monkeypatch.setattr(FakeClient, "invoke", hang)
-    monkeypatch.setattr("splitbrain.harness.runs.controller.FINAL_READS_S", 0.1)
+    monkeypatch.setattr("splitbrain.harness.runs.driver.FINAL_READS_S", 0.1)
     controller = make_controller(nemesis=("kill",), interval_s=0.05, duration_s=30.0, op_timeout_s=1.5, concurrency=2)
     controller.execute()
-    completions = [op.f for op in controller.recorder.events if op.type != "invoke"]
+    completions = [op.f for op in controller.controls.recorder.events if op.type != "invoke"]
     assert completions[:2] == ["start-kill", "stop-kill"]
 
 
 @pytest.mark.parametrize("is_normal", [False, True])
 def test_a_search_ends_soon_after_its_servers_have_crashed(make_controller, monkeypatch, is_normal):
-    for limit in ("EXIT_POLL_S", "AFTER_EXIT_S", "DEAD_READS_S"):
-        monkeypatch.setattr(f"splitbrain.harness.runs.controller.{limit}", 0.1)
+    for limit in ("monitors.early_stop.EXIT_POLL_S", "monitors.early_stop.AFTER_EXIT_S", "driver.DEAD_READS_S"):
+        monkeypatch.setattr(f"splitbrain.harness.runs.{limit}", 0.1)
     exits = []
     monkeypatch.setattr(FakeCluster, "list_exits", lambda _cluster: exits)
     controller = make_controller(time_limit_s=1.5, op_timeout_s=0.2)
-    controller.ends_at_exit = True
+    controller.monitors = [early_stop.StopAtCrash]
 
     class CrashingObserver(Observer):
         def on_phase(self, name):
@@ -406,6 +428,6 @@ def test_a_search_ends_soon_after_its_servers_have_crashed(make_controller, monk
 
     controller.observers = [CrashingObserver()]
     controller.execute()
-    notes = [op.value for op in controller.recorder.events if op.f in (INTERRUPTED, READS_CUT)]
+    notes = [op.value for op in controller.controls.recorder.events if op.f in (INTERRUPTED, READS_CUT)]
     crashed = ["stopped: the server of n1 exited.", "none succeeded in 0.1 s without n1, n2"]
     assert notes == ([] if is_normal else crashed)

@@ -8,7 +8,6 @@ import pytest
 from splitbrain.base.errors import PlanError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.cli.plan_arguments import parse
-from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.health.log_pattern import LogPattern
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.run_facts import RunFacts
@@ -18,10 +17,11 @@ from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history import History
 from splitbrain.history.header import Header
-from splitbrain.history.servers import NOT_LISTENING, Overrun, ServerExit, Servers
+from splitbrain.history.servers import Overrun
 from splitbrain.interfaces.lifecycle import OPTIONS, Lifecycle
 from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
+from tests.support.made_servers import make_servers
 
 SHORT = {"nodes": 3, "concurrency": 2, "rate": 20.0, "time_limit_s": 4.0, "quiet_s": 0.2}
 KILL = {"kind": "kill", "at_s": 3.0, "duration_s": 0.3, "target": "n3"}
@@ -52,9 +52,15 @@ class SlowSystem(LeaderFollower):
         (1, Lifecycle(are_estimates=True), {"start_limit": 20}, "violation", "The limit for a start is 20 s."),
         (1, Lifecycle(start_s=20), {"start_limit": 120}, "valid", ""),
         (2, Lifecycle(), {}, "untested", "Raise --recovery-limit"),
-        (2, Lifecycle(recover_s=20), {}, "violation", "n3: the server runs, but is not ready"),
+        (2, Lifecycle(recover_s=20), {}, "violation", "the server runs, but is not ready"),
         (2, Lifecycle(start_s=120, recover_s=20, are_estimates=True), {}, "valid", ""),
-        (2, Lifecycle(start_s=120, are_estimates=True), {"recovery_limit": 20}, "violation", "n3: the server runs"),
+        (
+            2,
+            Lifecycle(start_s=120, are_estimates=True),
+            {"recovery_limit": 20},
+            "violation",
+            "the server runs, but is not ready",
+        ),
         (2, Lifecycle(), {"recovery_limit": 120}, "valid", ""),
     ],
 )
@@ -85,20 +91,12 @@ def test_a_kill_at_a_limit_that_nobody_set_is_not_held_against_the_server(tmp_pa
     }
     finished = execute(resolve(buggy), tmp_path)
     assert finished.result.outcome == "violation"
-    servers = Servers(exits=(), states={}, overruns=(Overrun.of_stop(lifecycle.stop, "n1", at_s=0),), events=0)
+    servers = make_servers(overruns=(Overrun.of_stop(lifecycle.stop, "n1", at_s=0),), events=0)
     result = judge(finished.history, finished.test.checkers, Budget(60), RunFacts(finished.test.plan, servers))
     invalid = [finding.checker for finding in result.findings if not finding.is_unclear]
     assert result.outcome == outcome
     assert sorted({name if name == "servers" else "anomalies" for name in invalid}) == culprits
     assert ("Raise --stop-limit" in result.reason) == (outcome == "untested")
-
-
-@pytest.mark.parametrize(("absent", "is_finding"), [(["n1"], True), (["n1", "n2"], False)])
-def test_a_server_that_exits_at_every_restart_is_a_finding_unless_it_may_miss_a_slow_peer(absent, is_finding):
-    server_exit = ServerExit(node="n1", code=75, last_lines="", is_normal=True, started_s=1, noticed_s=2, back_s=2)
-    states = dict.fromkeys(absent, NOT_LISTENING)
-    servers = Servers(exits=(server_exit,), states=states, restarting=("n1",), recovery=Lifecycle().recovery, events=1)
-    assert (check_servers(servers, []) is not None) == is_finding
 
 
 def test_a_plan_stores_only_the_settings_that_it_changes():

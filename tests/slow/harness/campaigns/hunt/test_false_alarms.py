@@ -51,7 +51,7 @@ def test_the_same_rounds_see_a_planted_bug(tmp_path):
 @pytest.mark.parametrize("is_tolerated", [False, True])
 def test_a_round_tells_the_hunt_whether_its_cluster_recovered(is_tolerated, monkeypatch):
     gap = Gap("n2 answers nothing.", is_tolerated=is_tolerated)
-    monkeypatch.setitem(evidence.NEEDS, "recovery", (lambda _run: [gap],))
+    monkeypatch.setitem(evidence.REQUIREMENTS, "recovery", evidence.Requirement([lambda _run: [gap]]))
     plan, _ = Swarm(FIELDS).draw(1, length_s=3.2)
     no_room = frozenset(map(str, range(PROBLEMS_MAX)))
     result = make_here(Round(name="store", plan=plan, problems=no_room))

@@ -1,0 +1,262 @@
+"""Compares the success rate of reads and writes with their *baseline*: the rate before the first fault.
+
+    before the fault   ok ok ok ok ok ok ok ok          after it   fail fail ok fail fail fail ok fail      degraded
+
+Each operation has a threshold well below its baseline. An attempt that is served scores `1 - threshold`, and any other
+scores `-threshold`, so the sum rises while the success rate is above the threshold and falls while it is below. A rate
+is decided once the sum leaves a band around zero (Wald's sequential test, 1945). So neither a lucky success nor a few
+errors decide it.
+
+A CAS mismatch or an aborted transaction counts as served: the system processed the request.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from bisect import bisect_left
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Final, Literal, NamedTuple
+
+from splitbrain.history.final_answers import HARMLESS_READS, SERVED_SHARE_MIN, served_side_by_side
+from splitbrain.history.functions import WRITES, is_read_only
+from splitbrain.history.op import NEMESIS, Op
+
+Access = Literal["reads", "writes"]
+ACCESSES: Final[tuple[Access, ...]] = ("reads", "writes")
+Rate = Literal["recovered", "degraded", "undecided"]
+
+THRESHOLD_SHARE: Final = 0.7
+THRESHOLD_MIN: Final = 0.05
+RECOVERED_SCORE: Final = 6.0
+"""The score that shows a recovery. With a perfect baseline, it takes 20 successes in a row."""
+LIKELY_SCORE: Final = 2.0
+"""The score that suffices if nothing points to a problem: 7 successes in a row."""
+DEGRADED_FAILURES: Final = 10
+"""This many failures in a row, or a mix with the same score, show that a rate is degraded."""
+NOTICEABLE_SCORE: Final = 1.5
+"""Failures that cost less, such as two with a perfect baseline, do not prolong a time to recover."""
+UNOBSERVED_S_MAX: Final = 1.0
+"""If nothing was tried for longer before the first success, it is unknown when the recovery came."""
+REJECTION: Final = re.compile(
+    r"^(?:mismatch|abort|conflict|insufficient|absent|overflow|too-large|http-409)|\b40(?:001|P01)\b|deadlock"
+    r"|could not serialize|serialization|write ?conflict",
+    re.IGNORECASE,
+)
+"""Matches the errors with which a working system rejects a request."""
+
+
+class Attempt(NamedTuple):
+    """A read or a write that has completed. Times are in seconds on the history's clock."""
+
+    invoked_s: float
+    completed_s: float
+    is_served: bool
+    invocation: Op
+    completion: Op
+
+    @property
+    def node(self) -> str | None:
+        """The node that was asked, or else the one that responded."""
+        return self.invocation.node or self.completion.node
+
+
+@dataclass(frozen=True)
+class Series:
+    """The attempts of one operation, such as `cas`, in the order of their invocations.
+
+    Attributes:
+        baseline: Those that completed before the first fault; in a run without faults, the first quarter.
+        threshold: The success rate below which the operation is degraded.
+    """
+
+    attempts: Sequence[Attempt]
+    baseline: Sequence[Attempt]
+    threshold: float
+
+    def between(self, start_s: float, end_s: float = math.inf) -> Sequence[Attempt]:
+        """Return the attempts that were invoked in this period."""
+        first = bisect_left(self.attempts, start_s, key=lambda attempt: attempt.invoked_s)
+        last = bisect_left(self.attempts, end_s, key=lambda attempt: attempt.invoked_s)
+        return self.attempts[first:last]
+
+    def classify(self, score: float, needed: float = RECOVERED_SCORE) -> Rate:
+        """Say what a sum of scores shows."""
+        if score >= needed:
+            return "recovered"
+        is_degraded = round(score / self.threshold, 6) <= -DEGRADED_FAILURES
+        return "degraded" if is_degraded else "undecided"
+
+    def rate_at_end(self, attempts: Sequence[Attempt]) -> Rate:
+        """Decide the rate of the latest of these attempts, looking back only as far as necessary."""
+        score = 0.0
+        for attempt in reversed(attempts):
+            score += attempt.is_served - self.threshold
+            if (rate := self.classify(score)) != "undecided":
+                return rate
+        return self.classify(score, LIKELY_SCORE)
+
+    def find_last_degraded(self, attempts: Sequence[Attempt]) -> Attempt | None:
+        """If these attempts begin with a degraded period, return its last failure: where the score is lowest."""
+        lowest = -min(NOTICEABLE_SCORE, DEGRADED_FAILURES * self.threshold)
+        last = None
+        score = 0.0
+        highest_needed = RECOVERED_SCORE
+        for attempt in attempts:
+            score += attempt.is_served - self.threshold
+            if score <= lowest:
+                lowest = score
+                last = attempt
+                highest_needed = lowest + RECOVERED_SCORE
+            elif score >= highest_needed:
+                break  # it has recovered, so later failures are another outage
+        return last
+
+    def describe_drop(self, completions: Sequence[Op]) -> str:
+        """Compare some completions, of which at least one is not served, with the baseline. Returns a clause."""
+        errors = Counter(op.error or "no error message" for op in completions if not is_served(op))
+        [(error, _)] = errors.most_common(1)
+        clause = f'{errors.total()} of {len(completions)} {completions[0].f} operations failed ("{error}")'
+        if not self.baseline:
+            return clause
+        failures = sum(not attempt.is_served for attempt in self.baseline)
+        return f"{clause}, against {failures:,} of {len(self.baseline):,} at the start of the run"
+
+
+class RecoveryTime(NamedTuple):
+    """How long reads or writes stayed degraded after a fault. Unless they `have_recovered`, it is a lower bound."""
+
+    seconds: float
+    have_recovered: bool
+
+
+def is_served(completion: Op) -> bool:
+    """Whether the system processed a request, even if it rejected it."""
+    return completion.type == "ok" or (completion.type == "fail" and bool(REJECTION.search(completion.error or "")))
+
+
+def collect_series(events: Iterable[Op]) -> dict[Access, list[Series]]:
+    """Group the reads and the writes of a history by operation. One that was never served has no series."""
+    attempts: dict[tuple[Access, str], list[Attempt]] = defaultdict(list)
+    invocations: dict[int | str, Op] = {}
+    first_fault = math.inf
+    for op in events:
+        if op.process == NEMESIS:
+            if op.f.startswith("start-"):
+                first_fault = min(first_fault, op.index)
+        elif op.type == "invoke":
+            invocations[op.process] = op
+        elif (invocation := invocations.pop(op.process, None)) and (access := _find_access(invocation)):
+            attempt = Attempt((invocation.time or 0) / 1e9, (op.time or 0) / 1e9, is_served(op), invocation, op)
+            attempts[access, op.f].append(attempt)
+
+    series: dict[Access, list[Series]] = {access: [] for access in ACCESSES}
+    for (access, _), group in attempts.items():
+        if any(attempt.is_served for attempt in group):
+            series[access].append(_build_series(group, first_fault))
+    return series
+
+
+def _find_access(invocation: Op) -> Access | None:
+    """Locks, dequeues and streams are neither: a healthy system may reject them for any length of time."""
+    if invocation.f in HARMLESS_READS and is_read_only(invocation):
+        return "reads"
+    return "writes" if invocation.f in WRITES or invocation.f in ("txn", "generate") else None
+
+
+def _build_series(attempts: list[Attempt], first_fault: float) -> Series:
+    attempts.sort(key=lambda attempt: attempt.invoked_s)
+    if first_fault == math.inf:
+        baseline = attempts[: math.ceil(len(attempts) / 4)]
+    else:
+        baseline = [attempt for attempt in attempts if attempt.completion.index < first_fault]
+    # One extra failure keeps a short baseline from counting as perfect. The rate is squared because a low one is also
+    # unstable: where followers reject requests, it depends on how many clients the current leader has.
+    rate = sum(attempt.is_served for attempt in baseline) / (len(baseline) + 1)
+    return Series(attempts, baseline, threshold=max(THRESHOLD_MIN, THRESHOLD_SHARE * rate**2))
+
+
+def find_serving_nodes(series: Sequence[Series]) -> list[str]:
+    """Return the nodes that served these operations side by side in the baseline; [] if only leaders did."""
+    baseline = [attempt for each in series for attempt in each.baseline]
+    if sum(attempt.is_served for attempt in baseline) < SERVED_SHARE_MIN * len(baseline):
+        return []
+    successes = [each.completion for each in baseline if each.completion.type == "ok" and each.completion.node]
+    if not served_side_by_side(sorted(successes, key=lambda op: op.index)):
+        return []
+    return sorted({str(op.node) for op in successes})
+
+
+def measure_recovery(series: Sequence[Series], healed_s: float, until_s: float) -> RecoveryTime | None:
+    """Measure the time from the end of a fault until all these operations are back at their baseline.
+
+    Time in which no client tried them counts only if they failed again afterwards.
+
+    Args:
+        until_s: When the next fault began.
+
+    Returns:
+        None if none was tried early enough to show anything.
+    """
+    attempts: list[Attempt] = []
+    degraded_until_s = healed_s
+    is_still_degraded = False
+    for each in series:
+        own = each.between(healed_s, until_s)
+        attempts += own
+        if last := each.find_last_degraded(own):
+            degraded_until_s = max(degraded_until_s, last.invoked_s)
+            is_still_degraded |= last is own[-1] or each.rate_at_end(skip_outage(own)) == "degraded"
+    if not attempts:
+        return None
+
+    later = [attempt for attempt in attempts if attempt.invoked_s >= degraded_until_s]
+    served_s = min((attempt.completed_s for attempt in later if attempt.is_served), default=math.inf)
+    end_s = min(served_s, until_s)
+    waits_s = [min(attempt.completed_s, end_s) - attempt.invoked_s for attempt in later if attempt.invoked_s <= end_s]
+    seconds = degraded_until_s - healed_s + max(waits_s)
+    is_exact = served_s < min(until_s, healed_s + seconds + UNOBSERVED_S_MAX)
+    if not is_exact and seconds < UNOBSERVED_S_MAX and all(attempt.is_served for attempt in attempts):
+        return None
+    return RecoveryTime(seconds, have_recovered=is_exact and not is_still_degraded)
+
+
+def skip_outage(attempts: Sequence[Attempt]) -> Sequence[Attempt]:
+    """Drop the attempts before the first one that was served."""
+    first = next((position for position, attempt in enumerate(attempts) if attempt.is_served), len(attempts))
+    return attempts[first:]
+
+
+def list_outages(series: Sequence[Series]) -> list[tuple[float, float]]:
+    """List the periods (start, end) in which clients tried these operations and none was served, in seconds.
+
+    A long run of failures of one operation counts too. A read-only node can still report a CAS mismatch.
+    """
+    outages = _list_unserved([attempt for each in series for attempt in each.attempts], failures_min=0)
+    for each in series:
+        outages += _list_unserved(each.attempts, failures_min=DEGRADED_FAILURES)
+    return outages
+
+
+def _list_unserved(attempts: Sequence[Attempt], failures_min: int) -> list[tuple[float, float]]:
+    periods = []
+    served_s = 0.0
+    start_s = math.inf
+    failed_s = 0.0
+    failures = 0
+    for attempt in sorted(attempts, key=lambda attempt: attempt.completed_s):
+        if attempt.is_served and attempt.invoked_s > failed_s:
+            start_s = math.inf  # the outage may have ended at any time since the last failure
+        start_s = max(served_s, min(start_s, attempt.invoked_s))
+        failures += not attempt.is_served
+        if failures >= failures_min:
+            periods.append((start_s, attempt.completed_s))
+        if attempt.is_served:
+            served_s = attempt.completed_s
+            start_s = math.inf
+            failures = 0
+        else:
+            failed_s = attempt.completed_s
+    return periods

@@ -1,0 +1,242 @@
+"""`RecordedRun`: what the rules of evidence know about a run."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from functools import cached_property
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from splitbrain.harness.health.coverage import count_errors
+from splitbrain.harness.health.exemptions import may_stay_down
+from splitbrain.harness.health.recovery_times import FaultRecovery, list_recovery_times
+from splitbrain.history import History, Operations
+from splitbrain.history.answers import MALFORMED
+from splitbrain.history.fault_effects import assess_faults
+from splitbrain.history.faults import FaultWindow
+from splitbrain.history.final_answers import (
+    FinalAnswers,
+    find_final_answers,
+)
+from splitbrain.history.functions import CONSUMER_FUNCTIONS
+from splitbrain.history.op import FINAL_READS, Op
+from splitbrain.history.operations import NEVER, OK
+from splitbrain.history.profile import list_sightings, read_shard_leaders
+from splitbrain.history.servers import ProbeResult, ServerExit, Servers
+from splitbrain.history.upgrades import NodeUpgrade, find_upgrades
+from splitbrain.plan import Plan
+from splitbrain.verdicts.result import Gap
+
+PATIENCE_S: Final = 10.0
+"""How long an outage may last at the end of a run, or during faults that spare a majority."""
+FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
+"""Operations that must succeed among the final reads. Others may be refused, as when a queue is empty."""
+ADVICE_RERUN: Final = "Run it again and let it finish."
+HOPS: Final = {"read-your-writes": "write", "monotonic-reads": "read"}
+"""A read tests such a guarantee across replicas if it follows this operation of its session on another node."""
+UNKNOWN_NODE: Final = 0
+"""The code in `Operations.node` of an operation whose client does not say which node answered."""
+
+Rows = npt.NDArray[np.bool_]
+"""A mask of shape (operations,), such as [True, False, True] for the first and the third operation."""
+
+
+@dataclass(frozen=True)
+class RecordedRun:
+    """What was recorded for a run, and what was expected of it.
+
+    Attributes:
+        servers: What the harness saw of the servers; None if that is missing or damaged.
+        unread_logs: The nodes whose log could not be read.
+        checked: The guarantees whose checkers decide the outcome.
+        untested_promises: The declared promises that no checker judged, each with the options that would test it.
+        caveats: The `caveat` of each checker that found the history valid, and has one.
+    """
+
+    history: History
+    plan: Plan
+    servers: Servers | None
+    unread_logs: Sequence[str] = ()
+    checked: Set[str] = frozenset()
+    untested_promises: Mapping[str, str] = field(default_factory=dict)
+    caveats: Sequence[str] = ()
+
+    @property
+    def operations(self) -> Operations:
+        return self.history.operations
+
+    @property
+    def exits(self) -> Sequence[ServerExit]:
+        if self.servers is None:
+            return ()
+        return self.servers.exits or ()
+
+    @property
+    def probes(self) -> Sequence[ProbeResult]:
+        return () if self.servers is None else self.servers.probes
+
+    @cached_property
+    def recovery_times(self) -> list[FaultRecovery]:
+        return list_recovery_times(self.history, self.faults, self.probes)
+
+    @property
+    def only_leader_answers(self) -> bool:
+        """Whether the system declares that followers never answer clients."""
+        return self.servers is not None and self.servers.only_leader_answers
+
+    @cached_property
+    def faults(self) -> list[FaultWindow]:
+        return assess_faults(self.history, self.exits)
+
+    @cached_property
+    def may_stay_down(self) -> set[str]:
+        """The nodes that need not serve at the end, because of what a fault did to them."""
+        return {node for node in self.plan.node_names() if may_stay_down(node, self.faults, self.exits)}
+
+    @cached_property
+    def upgrades(self) -> dict[str, NodeUpgrade]:
+        return find_upgrades(self.history.fault_events)
+
+    @cached_property
+    def final(self) -> Rows:
+        """The final reads."""
+        marker = self.find_marker(FINAL_READS)
+        if marker is None:
+            return np.zeros(len(self.operations), dtype=bool)
+        return self.operations.invoke > marker
+
+    @cached_property
+    def final_answers(self) -> FinalAnswers:
+        return find_final_answers(self.history.events)
+
+    @cached_property
+    def need_a_server(self) -> Rows:
+        """The operations that cannot succeed without a server."""
+        consumer_codes = [code for code, f in enumerate(self.operations.fs) if f in CONSUMER_FUNCTIONS]
+        return ~np.isin(self.operations.f, consumer_codes)
+
+    @cached_property
+    def served(self) -> Rows:
+        """The operations that succeeded and needed a server."""
+        served: Rows = (self.operations.status == OK) & self.need_a_server
+        return served
+
+    @cached_property
+    def during_faults(self) -> int:
+        """How many operations ran while a fault may have been active."""
+        operations = self.operations
+        history_end = len(self.history.events)
+        ends = np.where(operations.completion < 0, history_end, operations.completion)
+        overlaps = np.zeros(len(operations), dtype=bool)
+        for fault in self.faults:
+            overlaps |= (operations.invoke <= get_stop_index(fault)) & (ends >= fault.start_index)
+        return int(np.count_nonzero(overlaps))
+
+    @cached_property
+    def sightings(self) -> list[Op]:
+        return list_sightings(self.history.fault_events)
+
+    @cached_property
+    def shard_count(self) -> int:
+        """How many nodes said that they lead side by side; 0 if there were never several."""
+        return max((len(read_shard_leaders(sighting)) for sighting in self.sightings), default=0)
+
+    @property
+    def is_leaderless(self) -> bool:
+        """Whether the system said that no node stands out."""
+        return bool(self.sightings) and self.sightings[-1].value.get("all_lead") is True
+
+    @cached_property
+    def changes_of_leader(self) -> int | None:
+        """A lower bound, from what the system said of itself; None if it never named a leader."""
+        if self.shard_count:
+            shard_leaders = [read_shard_leaders(sighting).keys() for sighting in self.sightings]
+            return sum(len(earlier - later) for earlier, later in pairwise(shard_leaders))
+        polled_leaders = () if self.servers is None else self.servers.leaders
+        leader_count = max(len(polled_leaders), self.count_leaders("status", "log"))
+        if not leader_count:
+            return None
+        generations = self.operations.generation[self.served]
+        generation_count = len(np.unique(generations[generations > 0]))
+        return max(leader_count, generation_count) - 1
+
+    @cached_property
+    def errors(self) -> Counter[str]:
+        return count_errors(self.history)
+
+    @cached_property
+    def malformed_answers(self) -> Counter[str]:
+        """The errors that stand for an answer which did not fit its request."""
+        return Counter({error: count for error, count in self.errors.items() if error.startswith(MALFORMED)})
+
+    @cached_property
+    def hops(self) -> Counter[str]:
+        """For each of `HOPS`, how many reads tested it. The final reads do not count: no replica lags by then."""
+        return _count_hops(self.operations, self.served & ~self.final)
+
+    def count_leaders(self, *sources: str) -> int:
+        """Count the `LEADER_SEEN` events with one of these sources, which are keys of `profile.KNOWN_BY`."""
+        return sum(sighting.value.get("known_by") in sources for sighting in self.sightings)
+
+    def find_marker(self, f: str) -> int | None:
+        """Find the index of the controller's event `f`, such as FINAL_READS."""
+        return next((op.index for op in self.history.fault_events if op.f == f), None)
+
+    def select_node(self, node: str) -> Rows:
+        """Select the operations that this node answered or refused."""
+        codes = [code for code in np.unique(self.operations.node).tolist() if self.operations.names[code] == node]
+        return np.isin(self.operations.node, codes)
+
+    @cached_property
+    def answering(self) -> list[str]:
+        """The nodes that ever answered with a success."""
+        codes = np.unique(self.operations.node[self.served]).tolist()
+        return sorted(str(self.operations.names[code]) for code in codes if code != UNKNOWN_NODE)
+
+
+Need = Callable[[RecordedRun], Iterator[Gap]]
+"""A rule of evidence. It yields a gap for each thing that it does not find."""
+
+
+class Requirement(NamedTuple):
+    """Something that a valid run must show.
+
+    Attributes:
+        needs: The rules that look for the evidence.
+        describe: Returns a sentence for reports if they found no gap; "" if there is nothing to say.
+    """
+
+    needs: Sequence[Need]
+    describe: Callable[[RecordedRun], str] = lambda _run: ""
+
+
+def get_stop_index(fault: FaultWindow) -> int:
+    """Return the index of the event that healed a fault; NEVER if there is none."""
+    return NEVER if fault.stop_index is None else fault.stop_index
+
+
+def _count_hops(operations: Operations, selected: Rows) -> Counter[str]:
+    hops = Counter[str]()
+    last_write_node: dict[tuple[int, int], int] = {}  # by (session, key)
+    last_read_node: dict[tuple[int, int], int] = {}
+    columns = (operations.session, operations.key, operations.f, operations.node)
+    for session, key, f, node in zip(*(column[selected].tolist() for column in columns), strict=True):
+        if operations.fs[f] == "read":
+            hops["read-your-writes"] += _is_hop(last_write_node.get((session, key)), node)
+            hops["monotonic-reads"] += _is_hop(last_read_node.get((session, key)), node)
+            last_read_node[session, key] = node
+        else:
+            last_write_node[session, key] = node
+    return hops
+
+
+def _is_hop(previous_node: int | None, node: int) -> bool:
+    """Where a system does not say which node answered, every read after an earlier operation counts as a hop."""
+    if previous_node is None:
+        return False
+    return node != previous_node or node == UNKNOWN_NODE

@@ -1,0 +1,340 @@
+"""Decides whether a cluster recovered, from what its probes recorded (`harness/runs/recovery.py`).
+
+One table, `_rule_on`, applies to every required probe that never passed:
+
+    an exemption covers it                                         a note
+    the server keeps crashing, or a declared limit was exceeded    an anomaly
+    a product's node stayed away far beyond our estimate           an anomaly
+    otherwise                                                      a gap: the run is untested
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Final, Literal
+
+import numpy as np
+
+from splitbrain.base.words import join_words
+from splitbrain.checkers.core.examples import with_anomalies
+from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.harness.health.baseline import ACCESSES
+from splitbrain.harness.health.exemptions import SERVER_NOT_BACK, find_excuse, may_stay_down
+from splitbrain.harness.health.exits import (
+    AFTER_UPGRADE,
+    TOO_SLOW,
+    describe_crash,
+    describe_exit,
+    keep_tail,
+)
+from splitbrain.harness.health.recorded_run import (
+    ADVICE_RERUN,
+    FINAL_READ_FUNCTIONS,
+    RecordedRun,
+    Requirement,
+)
+from splitbrain.harness.health.recovery_times import describe_longest
+from splitbrain.history.exit_reasons import make_signature
+from splitbrain.history.faults import FaultWindow
+from splitbrain.history.final_answers import (
+    HARMLESS_READS,
+    find_lapsed,
+)
+from splitbrain.history.op import FINAL_READS
+from splitbrain.history.operations import INFO, OK
+from splitbrain.history.servers import CLUSTER, LISTENS, READY, Limit, ProbeResult, ServerExit, find_unready
+from splitbrain.plan import Plan
+from splitbrain.verdicts.result import Gap
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+
+TIMEOUT: Final = re.compile("timeout|timed out", re.IGNORECASE)
+ADVICE_LOOK_OR_WAIT: Final = "Look at the servers' logs, or raise --quiet-period."
+LIVENESS: Final = "liveness"
+"""The guarantee that a cluster serves again once all faults are healed."""
+LONG_RECOVERY_S: Final = 5.0
+PRESENCE_PROBES: Final = (LISTENS, "reads")
+"""A node that fails one of these has not come back at all."""
+
+NOT_BACK: Final = AnomalyKind(
+    name=SERVER_NOT_BACK,
+    headline="Servers did not come back",
+    single="A server did not come back",
+    one="server did not come back",
+    many="servers did not come back",
+    severity=45,
+)
+NO_RECOVERY: Final = AnomalyKind(
+    name="no-recovery",
+    headline="Liveness violated: no recovery within the limit",
+    one="failure to recover",
+    many="failures to recover",
+    severity=45,
+)
+CHECKER: Final = CheckerInfo(name="recovery", guarantees=(LIVENESS,), kinds=(NOT_BACK, NO_RECOVERY, TOO_SLOW))
+
+Ruling = Literal["note", "anomaly", "gap"]
+
+
+# ── the table ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _rule_on(result: ProbeResult, run: RecordedRun) -> Ruling:
+    assert run.servers is not None
+    if _find_exemption(result.probe, result.node, run):
+        return "note"
+    if result.ending == "abandoned":
+        return "gap"
+    # A server may exit for as long as it misses a peer.
+    is_a_peer_starting = any(other.probe == LISTENS and other.ending == "timed out" for other in run.probes)
+    if result.ending == "crash loop" and not is_a_peer_starting:
+        return "anomaly"
+    limit = run.servers.recovery
+    return "anomaly" if limit.kind == "set" or (limit.kind == "estimate" and _is_absence(result)) else "gap"
+
+
+def find_recovery_exemption(
+    probe: str, node: str, plan: Plan, faults: Sequence[FaultWindow], exits: Sequence[ServerExit]
+) -> str:
+    """Say why a probe need not pass on a node, or on the CLUSTER, as a clause; "" if it must."""
+    nodes = plan.node_names() if node == CLUSTER else [node]
+    if down := [name for name in nodes if may_stay_down(name, faults, exits)]:
+        return f"{join_words(down)} may stay down after the faults"
+    if probe == "writes":
+        # A custom fault declares damage only so that servers may exit. Its `lift` is to undo all of it.
+        for fault in faults:
+            if fault.facts.damage != "none" and fault.kind not in plan.list_own_faults():
+                return f"a cluster may turn read-only after {fault.id}"
+    return ""
+
+
+def list_timed_out(run: RecordedRun) -> list[ProbeResult]:
+    """List the probes that had all their time and never passed, although nothing exempts them."""
+    return [result for result in _select(run, "gap", "anomaly") if result.ending == "timed out"]
+
+
+def _find_exemption(probe: str, node: str, run: RecordedRun) -> str:
+    return find_recovery_exemption(probe, node, run.plan, run.faults, run.exits)
+
+
+def _select(run: RecordedRun, *rulings: Ruling) -> list[ProbeResult]:
+    """Select failed probes by their ruling. A node whose crash is a violation is not reported a second time."""
+    crashed = _find_crashed(run)
+    failed = [result for result in run.probes if result.is_required and not result.has_passed]
+    return [result for result in failed if result.node not in crashed and _rule_on(result, run) in rulings]
+
+
+def _find_crashed(run: RecordedRun) -> set[str]:
+    return {each.node for each in run.exits if each.code is not None and not find_excuse(each, run.faults)}
+
+
+def _is_absence(result: ProbeResult) -> bool:
+    return result.node != CLUSTER and (result.probe in PRESENCE_PROBES or result.ending == "crash loop")
+
+
+# ── anomalies ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def check_recovery(run: RecordedRun) -> Verdict | None:
+    """Return a liveness violation if the cluster or a node did not recover and had to; else None."""
+    if run.servers is None:
+        return None
+    limit = run.servers.recovery
+    failed = _select(run, "anomaly")
+    anomalies = [_report_absence(result, run) for result in failed if _is_absence(result)]
+    # A cluster that misses a server need not recover, and that server is reported already.
+    if not anomalies and not _find_crashed(run):
+        anomalies = [_report_overrun(NO_RECOVERY, _describe_failure(result), limit, result.node) for result in failed]
+        if not anomalies and limit.kind == "set":
+            anomalies = list(_find_late_recoveries(run, limit))
+    if not anomalies:
+        return None
+    nodes = sorted({anomaly.key for anomaly in anomalies if anomaly.key})
+    summary = f"{join_words(nodes) if nodes else 'The cluster'} did not recover in time."
+    verdict = Verdict(checker=CHECKER.name, answer="invalid", summary=summary, counts={"anomalies": len(anomalies)})
+    return with_facts(with_anomalies(verdict, anomalies), CHECKER)
+
+
+def _find_late_recoveries(run: RecordedRun, limit: Limit) -> Iterator[Anomaly]:
+    """Find what did recover from the last fault, but only after its declared limit."""
+    for result in run.probes:
+        if result.probe == READY and result.ending == "timed out" and not _find_exemption(READY, CLUSTER, run):
+            yield _report_overrun(TOO_SLOW, f"{result.problem}.", limit)
+            return
+    for each in run.recovery_times:
+        if each.is_last and each.seconds > limit.seconds and not _find_exemption(each.access, CLUSTER, run):
+            yield _report_overrun(NO_RECOVERY, f"{each.describe()}.", limit)
+
+
+def _report_overrun(kind: AnomalyKind, sentence: str, limit: Limit, node: str = CLUSTER) -> Anomaly:
+    sentence += f" The limit for a recovery is {limit.seconds:g} s."
+    return Anomaly(name=kind.name, guarantee=LIVENESS, sentence=sentence, key=node or None)
+
+
+def _report_absence(result: ProbeResult, run: RecordedRun) -> Anomaly:
+    node = result.node
+    exits = [server_exit for server_exit in run.exits if server_exit.node == node]
+    signature = ""
+    if result.ending == "crash loop" and exits:
+        sentence = f"{node} exits at every restart, although all faults are healed. {describe_exit(exits[-1])}"
+        signature = make_signature(exits[-1].reason)
+    else:
+        sentence = _describe_failure(result)
+        crashes = [each for each in run.faults if each.facts.crashes and node in each.nodes and not each.hit_nothing]
+        if crashes:
+            sentence += f" Its last crash was {describe_crash(crashes[-1], node)}"
+        if result.last_lines:
+            sentence += f" Last lines: {keep_tail(result.last_lines)}"
+    if node in run.upgrades and run.upgrades[node].stopping_ns is not None:
+        sentence = f"{AFTER_UPGRADE}{sentence}"
+    return Anomaly(name=NOT_BACK.name, guarantee=LIVENESS, sentence=sentence, key=node, signature=signature)
+
+
+def _describe_failure(result: ProbeResult, nodes: Sequence[str] = ()) -> str:
+    """Describe a probe that never passed. `nodes` are all that it stands for."""
+    subject = join_words(nodes or [result.node]) if result.node else "The cluster"
+    when = f"after {result.waited_s:.0f} s without faults" if result.ending == "timed out" else "when the run ended"
+    return f"{subject} had not recovered {when}: {result.problem}."
+
+
+# ── gaps ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _need_passed_probes(run: RecordedRun) -> Iterator[Gap]:
+    """Report each probe once. An anomaly is a gap too, since it may still be exempted."""
+    failed = _select(run, "gap", "anomaly")
+    for name in dict.fromkeys(result.probe for result in failed):
+        assert run.servers is not None
+        same = [result for result in failed if result.probe == name]
+        limit = run.servers.recovery
+        advice = (
+            advise_on_limit(limit) if same[0].ending == "timed out" and limit.kind != "set" else ADVICE_LOOK_OR_WAIT
+        )
+        yield Gap(_describe_failure(same[0], [result.node for result in same]), advice, rule=f"probe {name}")
+    for result in _select(run, "note"):
+        detail = f"{_describe_failure(result)} That is expected: {_find_exemption(result.probe, result.node, run)}."
+        caveat = f"{result.probe} did not recover" if result.probe in ACCESSES else ""
+        yield Gap(detail, is_tolerated=True, caveat=caveat, rule=f"exempted probe {result.probe}")
+
+
+def list_late_readers(run: RecordedRun) -> list[str]:
+    """List the nodes that served none of the final reads, but passed the probe of reads afterwards."""
+    passed = [result.node for result in run.probes if result.probe == "reads" and result.has_passed]
+    answers = run.final_answers
+    return [node for node in answers.refusals if node in passed or (CLUSTER in passed and not answers.serving)]
+
+
+def _need_responsive_nodes(run: RecordedRun) -> Iterator[Gap]:
+    """This also covers the nodes that no probe has asked, such as followers that serve no reads."""
+    late = list_late_readers(run)
+    settled = {*late, *run.may_stay_down, *(result.node for result in run.probes if not result.has_passed)}
+    silent = [node for node in _find_silent_nodes(run) if node not in settled]
+    lapsed = []
+    if run.final_answers.serving:
+        lapsed = [node for node in find_lapsed(run.history.events, run.final_answers) if node not in settled]
+
+    if silent:
+        yield Gap(f"{', '.join(silent)} answered none of the final reads, not even with an error.", ADVICE_LOOK_OR_WAIT)
+    elif lapsed:
+        detail = f"{', '.join(lapsed)} served reads before the faults, but none of the final reads."
+        yield Gap(detail, ADVICE_LOOK_OR_WAIT)
+    elif late:
+        yield Gap(f"{', '.join(late)} served again only after the final reads.", is_tolerated=True)
+    elif find_unready(run.history.fault_events):
+        if np.any(run.served & run.final):
+            yield Gap("The cluster served again, but did not report itself healthy.", is_tolerated=True)
+        else:
+            yield Gap("The cluster did not recover.", ADVICE_LOOK_OR_WAIT)
+
+
+def _note_recovery_after_workload(run: RecordedRun) -> Iterator[Gap]:
+    """Probes use new connections, so those of the workload may never have recovered."""
+    for each in run.recovery_times:
+        if each.is_last and not each.was_seen and each.seconds >= LONG_RECOVERY_S and _has_passed(each.access, run):
+            detail = f"{each.describe()}. They succeeded again only after the workload, on new connections."
+            yield Gap(detail, is_tolerated=True, caveat=f"{each.access} recovered only after the workload")
+
+
+def _has_passed(probe: str, run: RecordedRun) -> bool:
+    results = [result for result in run.probes if result.probe == probe]
+    return bool(results) and all(result.has_passed for result in results)
+
+
+def advise_on_limit(limit: Limit) -> str:
+    """Say what to do about a limit that was not declared, and was too short."""
+    return f"Raise {limit.flag}, or set it to the time that you promise: a server that takes longer is then a finding."
+
+
+def _need_the_whole_history(run: RecordedRun) -> Iterator[Gap]:
+    servers = run.servers
+    recorded = len(run.history.events)
+    if run.find_marker(FINAL_READS) is None:
+        yield Gap("The run ended before the final reads.", ADVICE_RERUN)
+    elif servers is None or servers.events is None:
+        yield Gap("Nothing shows that the run reached its end.", ADVICE_RERUN)
+    elif recorded < servers.events:
+        detail = f"The history has only {recorded:,} of the {servers.events:,} events that were recorded."
+        yield Gap(detail, ADVICE_RERUN)
+
+
+def _need_final_reads(run: RecordedRun) -> Iterator[Gap]:
+    """A final read may be tried several times, and one success is enough."""
+    operations = run.operations
+    tried = set()
+    answered = set()
+    for row in np.flatnonzero(run.final).tolist():
+        if operations.fs[operations.f[row]] in FINAL_READ_FUNCTIONS:
+            request = (int(operations.f[row]), int(operations.key[row]), int(operations.argument[row]))
+            tried.add(request)
+            if operations.status[row] == OK:
+                answered.add(request)
+    failed_count = len(tried - answered)
+    if tried and not answered:
+        yield Gap(f"None of the {failed_count:,} final reads succeeded.", ADVICE_LOOK_OR_WAIT)
+    elif failed_count:
+        yield Gap(f"{failed_count:,} of {len(tried):,} final reads never succeeded.", ADVICE_LOOK_OR_WAIT)
+
+
+def _find_silent_nodes(run: RecordedRun) -> list[str]:
+    """Find the nodes that were asked several times in the final reads, and let every request time out."""
+    operations = run.operations
+    events = run.history.events
+    timeouts = Counter[str]()
+    responsive = set()
+    for row in np.flatnonzero(run.final & (operations.completion >= 0)).tolist():
+        node = events[int(operations.invoke[row])].node
+        error = events[int(operations.completion[row])].error or ""
+        if node is None:
+            continue
+        # A read that timed out may be reported as `fail` or as `info`. A poll may fail because nothing happened.
+        may_be_unanswered = operations.status[row] == INFO or operations.fs[operations.f[row]] in HARMLESS_READS
+        if may_be_unanswered and TIMEOUT.search(error):
+            timeouts[node] += 1
+        else:
+            responsive.add(node)
+    return sorted(node for node, count in timeouts.items() if count > 1 and node not in responsive)
+
+
+def _describe_recovery(run: RecordedRun) -> str:
+    if _find_crashed(run) or check_recovery(run) is not None:
+        return ""
+    sentence = "The cluster was healthy at the end."
+    if refusing := run.final_answers.refusals:
+        sentence = f"The cluster served at the end, but not at {', '.join(refusing)}."
+    elif run.faults and not _has_passed("writes", run):
+        sentence = "The cluster served at the end; the recovery of writes was not tested."
+    return " ".join(filter(None, [sentence, describe_longest(run.recovery_times)]))
+
+
+RECOVERED: Final = Requirement(
+    needs=(
+        _need_passed_probes,
+        _need_the_whole_history,
+        _need_final_reads,
+        _need_responsive_nodes,
+        _note_recovery_after_workload,
+    ),
+    describe=_describe_recovery,
+)

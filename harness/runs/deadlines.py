@@ -1,0 +1,67 @@
+"""How long the phases of a run may take. A deadline cannot interrupt code that never awaits."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Final
+
+from splitbrain.base.errors import SetupError
+from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.plan import Plan
+
+DEADLINES_S: Final = {
+    "provision": 900.0,
+    "heal": 90.0,
+    "collect logs": 60.0,
+    "tear down": 60.0,
+}
+MAIN_PHASE_SLACK_S: Final = 120.0
+"""Added to the deadline of the main phase, for faults and operations that are still under way at its end."""
+FAULT_S: Final = 60.0
+"""Deadline for injecting or lifting one fault, unless servers may take long to stop."""
+READY_GRACE_S: Final = 5.0
+"""Added to the time that `System.wait_ready` gets, so that its own, more helpful error comes before our timeout."""
+ABANDONED_LOGS_S: Final = 2.0
+"""Deadline for collecting logs after SIGTERM or the second Ctrl-C."""
+QUERY_S: Final = 30.0
+"""Deadline for one question to the nodes."""
+
+
+def limit_main_phase_s(plan: Plan, lifecycle: Lifecycle) -> float:
+    """Overtime can double the time limit (`schedule/overtime.py`), and an upgrade stops one node after another."""
+    stops_s = plan.nodes * lifecycle.stop.seconds
+    return 2 * plan.time_limit_s + plan.op_timeout_s + MAIN_PHASE_SLACK_S + stops_s + _limit_slow_faults_s(plan)
+
+
+def limit_healing_s(plan: Plan) -> float:
+    """Return the deadline for healing all faults."""
+    return DEADLINES_S["heal"] + _limit_slow_faults_s(plan)
+
+
+def limit_fault_s(plan: Plan, lifecycle: Lifecycle) -> float:
+    """Return the deadline for injecting or healing one fault."""
+    return max(FAULT_S + _find_slowest_fault_s(plan), 2 * lifecycle.stop.seconds)
+
+
+def _limit_slow_faults_s(plan: Plan) -> float:
+    """The time to inject and to heal one fault of each type."""
+    return 2 * len(plan.nemesis) * _find_slowest_fault_s(plan)
+
+
+def _find_slowest_fault_s(plan: Plan) -> float:
+    return max((find_fault(kind).timeout_s for kind in plan.nemesis), default=0.0)
+
+
+@asynccontextmanager
+async def deadline(phase: str, seconds: float) -> AsyncIterator[None]:
+    """Cancel the block after `seconds`, and raise a SetupError that names the phase."""
+    try:
+        async with asyncio.timeout(seconds):
+            yield
+    except TimeoutError as error:
+        if phase == "set up":
+            raise SetupError(f"The cluster was not ready after {seconds:g} s.") from error
+        raise SetupError(f"The phase {phase!r} was not over after {seconds:g} s.") from error

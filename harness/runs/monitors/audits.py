@@ -1,0 +1,60 @@
+"""Compares the replicas between fault scenarios, and before the final reads (`harness/runs/audit.py`)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
+
+from splitbrain.harness.runs.audit import Auditor, can_audit
+from splitbrain.harness.runs.controls import Controls
+from splitbrain.harness.runs.monitors.monitor import Monitor
+from splitbrain.harness.runs.recovery import Probe
+
+
+class AuditMonitor(Monitor):
+    """Audits a system whose replicas should agree, and can be read."""
+
+    def __init__(self, run: Controls) -> None:
+        super().__init__(run)
+        test = run.test
+        self._auditor = None
+        if can_audit(test.plan, test.system, test.workload, is_real=not test.environment.is_simulated):
+            self._auditor = Auditor(
+                test.plan,
+                test.system,
+                test.workload,
+                run.cluster,
+                run.recorder,
+                options=test.settings,
+                clients=run.clients.unrecorded,
+                key_prefix=run.clients.key_prefix,
+            )
+
+    def during_main(self) -> AbstractAsyncContextManager[object]:
+        test = self.run.test
+        # An upgrade restarts servers unannounced, and a range read would find the audit's marks. In a simulation,
+        # audits would delay faults by a time that changes whenever the shrinker removes an operation.
+        is_disturbing = test.plan.upgrade_options or test.workload.reads_ranges or test.environment.is_simulated
+        if self._auditor is None or is_disturbing:
+            return nullcontext()
+        return self._auditor.between_episodes(self.run.announce)
+
+    def list_probes(self) -> Sequence[Probe]:
+        return [] if self._auditor is None or self.run.stop_reason else [Agrees(self.run, self._auditor)]
+
+
+class Agrees(Probe):
+    """The replicas hold the same data. `harness/health/replicas.py` analyzes the audit that this records."""
+
+    name = "agrees"
+    phase = "quiet"
+
+    def __init__(self, run: Controls, auditor: Auditor) -> None:
+        super().__init__(run)
+        self._auditor = auditor
+
+    async def ask(self, node: str) -> str:
+        return "" if await self._auditor.continue_final_audit() else "the replicas differ"
+
+    def has_time(self, *, is_within_limit: bool) -> bool:
+        return not self._auditor.has_ended  # a replica gets more time while it makes progress

@@ -1,0 +1,115 @@
+"""Ends the main phase at the first violation. `checkers.core.watching` does the checking.
+
+In the simulation, time stands still during a check, so it is made at once, and the run stays repeatable. On real nodes,
+a check in this process would delay the clients, and the pause would look like an outage. So another process follows the
+history file.
+
+An anomaly that is allowed must not end a run before it shows a bug. So only the checkers of what is promised take part.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from splitbrain.checkers.core.separate_process import BackgroundCall
+from splitbrain.checkers.core.watching import Watcher, follow_file
+from splitbrain.harness.runs.monitors.monitor import Monitor
+from splitbrain.harness.runs.promises import find_promised
+from splitbrain.harness.runs.resolve import Test
+from splitbrain.history.op import Op
+from splitbrain.plan import Plan
+
+EXIT_POLL_S: Final = 0.5
+AFTER_EXIT_S: Final = 2.0
+"""How long the main phase goes on after a crash, since the same cause often ends other servers too."""
+ASK_EVERY_NS: Final = 20_000_000
+"""How often the other process is asked for its result. That takes a system call."""
+
+FindViolation = Callable[[Op], str]
+"""Takes each recorded event. Returns a sentence if the history so far has a violation, and "" otherwise."""
+
+
+class StopAtViolation(Monitor):
+    """Implements `--stop-on-violation`. If the check itself fails, the run goes on without it."""
+
+    @staticmethod
+    def applies_to(plan: Plan) -> bool:
+        return plan.stop_on_violation
+
+    @asynccontextmanager
+    async def during_main(self) -> AsyncIterator[None]:
+        run = self.run
+        has_failed = False
+
+        def check(op: Op) -> None:
+            nonlocal has_failed
+            try:
+                if not has_failed and not run.stop.is_set() and (violation := find_violation(op)):
+                    run.end_main_phase(violation)
+            except Exception as error:
+                has_failed = True
+                run.interpreter.problem(f"The watch for violations failed: {type(error).__name__}: {error}")
+
+        with watch_for_violation(run.test, run.directory.history_path) as find_violation:
+            for op in run.recorder.events:
+                check(op)
+            run.recorder.listeners.append(check)
+            try:
+                yield
+            finally:
+                run.recorder.listeners.remove(check)
+
+
+class StopAtCrash(Monitor):
+    """Ends the main phase soon after a crash that is a violation. Hunts on real clusters add it, to save time."""
+
+    @asynccontextmanager
+    async def during_main(self) -> AsyncIterator[None]:
+        polling = asyncio.create_task(self._poll(), name="watch exits")
+        try:
+            yield
+        finally:
+            polling.cancel()
+
+    async def _poll(self) -> None:
+        server_exit = None
+        while server_exit is None:
+            await asyncio.sleep(EXIT_POLL_S)
+            server_exit = self.run.servers.find_unexcused_exit(self.run.recorder.events)
+        await asyncio.sleep(AFTER_EXIT_S)
+        self.run.end_main_phase(f"the server of {server_exit.node} exited.")
+
+
+@contextmanager
+def watch_for_violation(test: Test, history_path: Path) -> Iterator[FindViolation]:
+    """Watch the history of a run for as long as the block lasts."""
+    promised = find_promised(test)
+    checkers = [checker for checker in test.checkers if promised.issuperset(checker.info.judged)]
+    header = test.workload.header(test.plan)
+    if test.environment.is_simulated:
+        watcher = Watcher(header, checkers)
+        yield lambda op: watcher.read(msgspec.json.encode(op))
+        return
+
+    call = BackgroundCall(partial(follow_file, history_path, header, checkers))
+    next_question_ns = 0
+
+    def ask_other_process(op: Op) -> str:
+        nonlocal next_question_ns
+        now_ns = op.time or 0
+        if now_ns < next_question_ns:
+            return ""
+        next_question_ns = now_ns + ASK_EVERY_NS
+        return call.poll() or ""
+
+    try:
+        yield ask_other_process
+    finally:
+        call.kill()

@@ -1,0 +1,39 @@
+"""The base class of monitors."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
+from typing import ClassVar
+
+from splitbrain.harness.health.recorded_run import Requirement
+from splitbrain.harness.runs.controls import Controls
+from splitbrain.harness.runs.recovery import Probe
+from splitbrain.plan import Plan
+
+
+class Monitor:
+    """A feature that runs beside the workload. Each run creates its own instance. Every member has a default.
+
+    Attributes:
+        requirements: The evidence that a valid run with this monitor needs, by a name for reports. They are checked
+            after the run, also by `splitbrain check`, so they see only what was recorded.
+    """
+
+    requirements: ClassVar[Mapping[str, Requirement]] = {}
+
+    def __init__(self, run: Controls) -> None:
+        self.run = run
+
+    @staticmethod
+    def applies_to(plan: Plan) -> bool:  # noqa: ARG004 - subclasses use it
+        """Whether runs of this plan get the monitor."""
+        return True
+
+    def during_main(self) -> AbstractAsyncContextManager[object]:
+        """Return a context that is entered before the first operation, and left before the last faults are healed."""
+        return nullcontext()
+
+    def list_probes(self) -> Sequence[Probe]:
+        """Return further probes for the recovery."""
+        return ()

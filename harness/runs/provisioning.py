@@ -1,0 +1,62 @@
+"""Starts the cluster of a run, collects its logs, and removes it."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, nullcontext
+
+from splitbrain.base.errors import InfrastructureError, SplitbrainError
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.faults.client_proxy import ClientProxy
+from splitbrain.harness.runs.deadlines import DEADLINES_S, deadline
+from splitbrain.harness.runs.kept_files import copy_folders, storing_redacted
+from splitbrain.harness.runs.resolve import Test
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.protocols import CLIENTS, Cluster
+
+
+@asynccontextmanager
+async def provision(test: Test, environment: Environment, run_id: str) -> AsyncIterator[Cluster]:
+    """Start a cluster, with a proxy for its clients if the faults need one. Start and teardown each have a deadline."""
+    system = test.system
+    cluster_context = environment.cluster(system, test.plan.node_names(), test.settings, run_id)
+    async with deadline("provision", DEADLINES_S["provision"]):
+        cluster = await cluster_context.__aenter__()
+    try:
+        cluster.ledger = environment.ledger
+        if CLIENTS in environment.needs:
+            async with ClientProxy.open(cluster, system.members_of(cluster), system.list_needed_ports(is_called=True)):
+                yield cluster
+        else:
+            yield cluster
+    finally:
+        async with deadline("tear down", DEADLINES_S["tear down"]):
+            await cluster_context.__aexit__(*sys.exc_info())
+
+
+async def collect_logs(test: Test, cluster: Cluster, directory: Run, timeout_s: float) -> None:
+    """Copy the nodes' logs to the run directory. A failure is only logged, so that it hides no error of the run."""
+    has_secrets = not test.environment.is_simulated
+    try:
+        with storing_redacted(directory) if has_secrets else nullcontext(directory.path / "nodes") as target:
+            async with asyncio.timeout(timeout_s):
+                await cluster.collect_logs(target)
+                if test.system.kept_folders and cluster.members is not None:
+                    await copy_folders(cluster.members.nodes, test.system.kept_folders, target)
+    except (SplitbrainError, OSError, TimeoutError) as error:
+        directory.log("logs-missing", reason=str(error) or type(error).__name__)
+
+
+@contextmanager
+def reporting_full_disk(cluster: Cluster) -> Iterator[None]:
+    """Raise InfrastructureError if the host's disk filled up during the block. That replaces any other error."""
+    try:
+        yield
+    except Exception:
+        if not cluster.find_full_disk():
+            raise
+    full_disk = cluster.find_full_disk()
+    if full_disk:
+        raise InfrastructureError(full_disk)

@@ -1,0 +1,175 @@
+"""The one loop that waits for a cluster after the last fault. It polls probes, and records what came of each.
+
+    heal ── recover: ready ── quiet: caught up, agrees ── final reads ── confirm: runs, listens, reads, writes, …
+
+The loop only observes. `harness/health/recovery.py` decides what a probe that never passed means.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from itertools import count
+from typing import Final, Literal
+
+from splitbrain.base.redaction import redact
+from splitbrain.harness.health.recovery import find_recovery_exemption
+from splitbrain.harness.runs.controls import Controls
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.servers import CLUSTER, Ending, ProbeResult, quote_log, to_event
+
+Phase = Literal["recover", "quiet", "confirm"]
+
+POLL_S_MIN: Final = 0.05
+POLL_S_MAX: Final = 1.0
+POLL_SHARE: Final = 0.1
+"""The pause between two questions is this share of the time waited so far, within the bounds above."""
+QUESTIONS_MIN: Final = 2
+QUESTION_S: Final = 120.0
+"""How long beyond the deadline a probe may take to answer."""
+SILENT_S: Final = 10.0
+"""After this long, the user is told what the run waits for."""
+
+
+class FinalAnswerError(Exception):
+    """A probe has failed, and asking again would not help. The message is a clause that says why."""
+
+    def __init__(self, problem: str, ending: Ending = "abandoned") -> None:
+        super().__init__(problem)
+        self.ending = ending
+
+
+class Probe:
+    """One condition that a recovered cluster meets. A subclass sets `name` and implements `ask`.
+
+    Attributes:
+        name: How the history and the reports call it.
+        phase: When it is polled. A probe of "confirm" comes after the final reads, and must pass for the run to be
+            valid. Those of "recover" and "quiet" only delay the final reads.
+    """
+
+    name: str
+    phase: Phase = "confirm"
+
+    def __init__(self, run: Controls) -> None:
+        self.run = run
+
+    def list_nodes(self) -> Sequence[str]:
+        """Return the nodes to ask: [CLUSTER] for the cluster as a whole, or [] to skip the probe. Called once."""
+        return [CLUSTER]
+
+    async def ask(self, node: str) -> str:
+        """Return "" if the condition holds, and otherwise a clause that says why not.
+
+        Raises:
+            FinalAnswerError: It does not hold, and waiting would not help.
+        """
+        raise NotImplementedError
+
+    def has_time(self, *, is_within_limit: bool) -> bool:
+        """Whether to ask again after a failure. Override it to wait longer, as while a replica makes progress."""
+        return is_within_limit
+
+
+class Recovery:
+    """Waits for the probes of one run. Create it when the last fault is healed."""
+
+    def __init__(self, run: Controls, probes: Sequence[Probe]) -> None:
+        self._run = run
+        self._probes = probes
+        self._began_s = run.now_s()
+        self._faults = fault_windows(run.recorder.events)
+
+    async def wait_for(self, phase: Phase) -> None:
+        """Poll the probes of a phase one after another, each on all its nodes at once.
+
+        A node that fails a required probe is not asked the later ones.
+        """
+        run = self._run
+        deadline_s = self._choose_deadline_s(phase)
+        failed: set[str] = set()
+        for probe in self._probes:
+            if probe.phase != phase:
+                continue
+            nodes = [node for node in probe.list_nodes() if node not in failed]
+            polls = [asyncio.create_task(self._poll(probe, node, deadline_s)) for node in nodes]
+            try:
+                results = await asyncio.gather(*polls)
+            finally:
+                for poll in polls:
+                    poll.cancel()
+                await run.clients.unrecorded.close()
+            for result in results:
+                run.recorder.record(to_event(result))
+                if result.is_required and not result.has_passed:
+                    failed.add(result.node)
+
+    def _choose_deadline_s(self, phase: Phase) -> float:
+        run = self._run
+        lifecycle = run.test.system.lifecycle
+        deadline_s = self._began_s + run.servers.recovery_s
+        if phase != "confirm":
+            return deadline_s
+        # The final reads may have used up a declared limit. An election at that moment must not fail a probe.
+        election_s = min(lifecycle.elect_s, lifecycle.recovery.seconds)
+        return max(deadline_s, run.now_s() + max(election_s, lifecycle.grace_s, run.servers.restart_s))
+
+    async def _poll(self, probe: Probe, node: str, deadline_s: float) -> ProbeResult:
+        run = self._run
+        began_s = run.now_s()
+        failed_s = None
+        has_warned = run.test.environment.is_simulated  # nobody waits for virtual time
+        ending: Ending | None
+        for questions in count(1):
+            asked_s = run.now_s()
+            try:
+                async with asyncio.timeout(max(0.0, deadline_s - asked_s) + QUESTION_S):
+                    problem = await probe.ask(node)
+            except TimeoutError:
+                problem = f"the probe {probe.name!r} got no response"
+            except FinalAnswerError as answer:
+                problem = str(answer)
+                ending = answer.ending
+                break
+            if not problem:
+                ending = "passed"
+                break
+            failed_s = asked_s
+            is_within_limit = run.now_s() < deadline_s or questions < QUESTIONS_MIN
+            if ending := await self._give_up(probe, node, has_time=probe.has_time(is_within_limit=is_within_limit)):
+                break
+            waited_s = run.now_s() - began_s
+            if waited_s >= SILENT_S and not has_warned:
+                logging.getLogger("servers").warning("Waiting for %s to recover: %s.", node or "the cluster", problem)
+                has_warned = True
+            await asyncio.sleep(min(POLL_S_MAX, max(POLL_S_MIN, POLL_SHARE * waited_s)))
+
+        assert ending is not None
+        log = run.cluster.log_tail(node) if node and problem else ""
+        return ProbeResult(
+            probe=probe.name,
+            node=node,
+            is_required=probe.phase == "confirm",
+            ending=ending,
+            problem=redact(problem),
+            waited_s=round(run.now_s() - self._began_s, 3),
+            failed_s=failed_s,
+            last_lines=redact(quote_log(log)) if log else "",
+        )
+
+    async def _give_up(self, probe: Probe, node: str, *, has_time: bool) -> Ending | None:
+        """Say why the wait for a probe that has just failed is over; None if it goes on."""
+        run = self._run
+        servers = run.servers
+        if probe.phase != "confirm":  # the surviving nodes need their time before the final reads in any case
+            return None if has_time else "timed out"
+        if not has_time:
+            await servers.look_for_dead()
+        if servers.keeps_exiting(node):
+            return None if has_time and node not in servers.dead else "crash loop"
+        has_crashed = bool(servers.dead) and servers.find_unexcused_exit(run.recorder.events) is not None
+        is_exempt = find_recovery_exemption(probe.name, node, run.test.plan, self._faults, servers.list_exits() or ())
+        if node in servers.dead or servers.lacks_majority or has_crashed or is_exempt or run.stop_reason:
+            return "abandoned"
+        return None if has_time else "timed out"

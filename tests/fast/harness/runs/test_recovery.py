@@ -1,0 +1,290 @@
+"""Whole runs against a scripted service: who has recovered, who is blamed, and how long the run waits."""
+
+import asyncio
+import random
+from contextlib import asynccontextmanager
+
+import pytest
+
+from splitbrain.generator import phases
+from splitbrain.harness.health.recorded_run import Requirement
+from splitbrain.harness.runs.monitors import catalogue
+from splitbrain.harness.runs.monitors.monitor import Monitor
+from splitbrain.harness.runs.probes import SILENCE_S
+from splitbrain.harness.runs.recovery import Probe
+from splitbrain.harness.runs.server_watch import HOPELESS_S
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.plan import Thresholds
+from splitbrain.verdicts.result import Gap
+from splitbrain.workloads.register import WORKLOAD
+from tests.support.scripted_service import HANGS, NEVER, NODES, Service, run_service
+
+DEFAULT = Lifecycle()
+ESTIMATED = Lifecycle(start_s=60, recover_s=15, are_estimates=True)
+DECLARED = Lifecycle(recover_s=20)
+WRITES = ("write", "cas")
+
+
+def failing(functions=(*WRITES, "read"), nodes=NODES, *, share=1.0, until_s=NEVER, error="standby", seed=1):
+    dice = random.Random(seed)
+
+    def find_error(op, node, seconds):
+        return op.f in functions and node in nodes and 0 <= seconds < until_s and dice.random() < share and error
+
+    return find_error
+
+
+def blamed(finished):
+    return sorted((anomaly.name, anomaly.key or "") for anomaly in finished.anomalies())
+
+
+def waited_s(finished, probe=None):
+    return max(result.waited_s for result in finished.servers.probes if probe in (None, result.probe))
+
+
+def recovery_claim(finished):
+    [claim] = [claim for claim in finished.result.claims if claim.name == "recovery"]
+    return claim
+
+
+@pytest.mark.parametrize("after_s", [0, 4])
+def test_a_healthy_service_is_valid_at_once(tmp_path, after_s):
+    finished = run_service(Service(), tmp_path, after_s=after_s)
+    assert finished.result.outcome == "valid"
+    assert recovery_claim(finished).shown.startswith("The cluster was healthy at the end.")
+    assert waited_s(finished) < 3
+
+
+@pytest.mark.parametrize(
+    ("habit", "after_s"),
+    [
+        ({"functions": WRITES}, 0),
+        ({"functions": WRITES, "error": HANGS}, 4),
+        ({"functions": WRITES, "share": 0.7}, 0),
+        ({"functions": WRITES, "share": 0.5}, 4),
+        ({"functions": WRITES, "nodes": ["n2"]}, 4),
+        ({"functions": ["cas"]}, 4),
+        ({"functions": ["read"], "share": 0.7}, 4),
+        ({}, 4),
+    ],
+    ids=str,
+)
+@pytest.mark.parametrize(("lifecycle", "outcome"), [(DEFAULT, "untested"), (DECLARED, "violation")])
+def test_a_service_below_its_baseline_is_never_valid(tmp_path, habit, after_s, lifecycle, outcome):
+    finished = run_service(Service(failing(**habit), lifecycle), tmp_path, after_s=after_s)
+    assert finished.result.outcome == outcome
+    assert "had not recovered" in recovery_claim(finished).gaps[0].detail
+    assert {anomaly.guarantee for anomaly in finished.anomalies()} <= {"liveness"}
+    assert ("Raise --recovery-limit" in finished.result.reason) == (outcome == "untested")
+
+
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("habit", ["always flaky", "a few errors", "aborts", "another leader"])
+def test_errors_that_are_no_large_drop_break_no_limit(tmp_path, habit, seed):
+    dice = random.Random(seed)
+    errors = {
+        "always flaky": lambda op, node, seconds: op.f in WRITES and dice.random() < 0.4 and "busy",
+        "a few errors": failing(WRITES, share=0.05, seed=seed),
+        "aborts": failing(WRITES, share=0.9, error="aborted", seed=seed),
+        "another leader": lambda op, node, seconds: node != ("n1" if seconds < 0 else "n2") and "not-leader",
+    }
+    service = Service(errors[habit], Lifecycle(recover_s=2))
+    limits = Thresholds(recovery_s_max=2, unavailable_s_max=2)
+    run_service(service, tmp_path, seed=seed, concurrency=4, thresholds=limits).assert_valid()
+
+
+@pytest.mark.parametrize("functions", [WRITES, ["read"]], ids=str)
+@pytest.mark.parametrize(
+    ("limits", "recover_s", "after_s", "expected"),
+    [
+        ({"recovery_s_max": 2}, None, 11, {"slow-recovery"}),
+        ({"unavailable_s_max": 6}, None, 11, {"long-outage"}),
+        ({}, 6, 11, {"no-recovery"}),
+        ({"recovery_s_max": 9, "unavailable_s_max": 9}, 9, 11, set()),
+    ],
+    ids=str,
+)
+def test_limits_apply_to_reads_and_writes_separately(tmp_path, functions, limits, recover_s, after_s, expected):
+    service = Service(failing(functions, until_s=8), Lifecycle(recover_s=recover_s))
+    finished = run_service(service, tmp_path, after_s=after_s, thresholds=Thresholds(**limits))
+    assert {anomaly.name for anomaly in finished.anomalies()} == expected
+
+
+def test_probes_continue_the_measurement_that_the_time_limit_cut_off(tmp_path):
+    service = Service(failing(WRITES, until_s=8))
+    finished = run_service(service, tmp_path, after_s=1, thresholds=Thresholds(recovery_s_max=6))
+    assert blamed(finished) == [("slow-recovery", "")]
+
+
+def test_the_result_gives_both_times_to_recover(tmp_path):
+    finished = run_service(Service(failing(WRITES, share=0.8, until_s=5)), tmp_path, after_s=10)
+    finished.assert_valid()
+    [measures] = [verdict.measures for verdict in finished.result.verdicts if verdict.checker == "availability"]
+    assert measures["writes_recovery_s_max"] == pytest.approx(4.75, abs=0.3)
+    assert "Time to recover: reads 0.00 s, writes 4." in recovery_claim(finished).shown
+
+
+def test_a_recovery_after_the_workload_is_valid_and_in_the_headline(tmp_path):
+    finished = run_service(Service(failing(WRITES, until_s=30)), tmp_path)
+    finished.assert_valid()
+    assert "Writes recovered only after the workload" in finished.result.headline
+
+
+@pytest.mark.parametrize(("after_s", "outcome"), [(3, "valid"), (20, "untested")])
+def test_without_further_writes_only_a_long_outage_counts(tmp_path, monkeypatch, after_s, outcome):
+    monkeypatch.setattr(type(WORKLOAD), "allows_further_writes", False)
+    finished = run_service(Service(failing(WRITES)), tmp_path, after_s=after_s)
+    assert finished.result.outcome == outcome
+    assert "healthy" not in recovery_claim(finished).shown
+
+
+@pytest.mark.parametrize(
+    ("writes", "outcome"), [("-" * 5, "untested"), ("+--" * 10, "untested"), ("-" * 30 + "+", "valid"), ("", "valid")]
+)
+def test_the_calls_of_a_driver_decide_alone(tmp_path, writes, outcome):
+    class Calls:
+        value = 0
+
+        async def call(self, run, outcomes):
+            for number, served in enumerate(outcomes):
+                await asyncio.sleep(0.01)
+                node = NODES[number % 3]
+                write = run.recorder.record(Op(process=0, f="write", key="k", value=len(run.recorder.events)))
+                run.recorder.record(write.ok(node=node) if served == "+" else write.fail("standby"))
+                self.value = write.value if served == "+" else self.value
+                run.recorder.record(run.recorder.record(Op(process=0, f="read", key="k")).ok(self.value))
+
+        async def run_main_phase(self, run):
+            await self.call(run, "+" * 20)
+            planned = run.nemesis.add(run.test.plan.faults[0])
+            await run.interpreter.run(phases(Op(process=NEMESIS, f="start-kill", value={"planned": planned})))
+            await self.call(run, "-")
+
+        async def run_final_reads(self, run):
+            await self.call(run, writes)
+            run.recorder.record(run.recorder.record(Op(process=0, f="read", key="k")).ok(self.value))
+
+        def describe(self, run):
+            return None
+
+    service = Service()
+    assert run_service(service, tmp_path, driver=Calls()).result.outcome == outcome
+    assert service.values == {}
+
+
+@pytest.mark.parametrize(
+    ("lifecycle", "until_s", "error", "outcome"),
+    [
+        (ESTIMATED, NEVER, "unavailable", "violation"),
+        (ESTIMATED, NEVER, HANGS, "violation"),
+        (ESTIMATED, 40, "unavailable", "valid"),
+        (ESTIMATED, NEVER, "exit: the client program ended with status 1", "untested"),
+        (DEFAULT, NEVER, "unavailable", "untested"),
+        (DECLARED, 40, "unavailable", "violation"),
+        (Lifecycle(recover_s=50), 40, "unavailable", "valid"),
+    ],
+)
+def test_followers_that_served_must_serve_again(tmp_path, lifecycle, until_s, error, outcome):
+    finished = run_service(Service(failing(nodes=["n2", "n3"], until_s=until_s, error=error), lifecycle), tmp_path)
+    assert finished.result.outcome == outcome
+    assert blamed(finished) == (
+        [("server-not-back", "n2"), ("server-not-back", "n3")] if outcome == "violation" else []
+    )
+
+
+@pytest.mark.parametrize(
+    ("error", "outcome"),
+    [
+        pytest.param(lambda op, node, s: node != "n1" and "not-leader", "valid", id="only the leader serves"),
+        pytest.param(lambda op, node, s: node != "n1" and op.f == "read" and "no", "valid", id="forwarded writes"),
+        pytest.param(lambda op, node, s: node != NODES[int(op.key[1:]) % 2] and "moved", "valid", id="shards"),
+        pytest.param(lambda op, node, s: node != "n1" and (HANGS if s > 0 else "no"), "untested", id="followers hang"),
+    ],
+)
+def test_nodes_that_never_served_may_reject_requests_but_must_respond(tmp_path, error, outcome):
+    finished = run_service(Service(error, ESTIMATED, only_leader_answers=True), tmp_path)
+    assert finished.result.outcome == outcome
+
+
+@pytest.mark.parametrize(
+    ("first_start_s", "ready_s", "is_blamed"), [(1, 70, False), (1, 100, True), (50, 190, False), (50, 230, True)]
+)
+def test_a_restart_may_take_longer_if_the_first_start_did(tmp_path, first_start_s, ready_s, is_blamed):
+    service = Service(lifecycle=ESTIMATED, first_start_s=first_start_s, ready_s={"n3": ready_s})
+    finished = run_service(service, tmp_path)
+    assert blamed(finished) == ([("server-not-back", "n3")] if is_blamed else [])
+    assert all("Its last crash was a kill at 4.0 s." in anomaly.sentence for anomaly in finished.anomalies())
+
+
+@pytest.mark.parametrize(("stalls_s", "outcome"), [(50, "valid"), (NEVER, "untested")])
+def test_a_part_that_does_no_work_leaves_the_run_untested(tmp_path, stalls_s, outcome):
+    assert run_service(Service(lifecycle=ESTIMATED, stalls_s=stalls_s), tmp_path).result.outcome == outcome
+
+
+def test_a_server_that_misses_its_dead_peers_is_neither_waited_for_nor_blamed(tmp_path):
+    finished = run_service(
+        Service(lifecycle=ESTIMATED, crashed=("n1", "n2"), ready_s={"n3": NEVER}), tmp_path, quiet_s=0
+    )
+    assert blamed(finished) == [("server-exit", "n1"), ("server-exit", "n2")]
+    assert waited_s(finished) < 6
+
+
+@pytest.mark.parametrize("lifecycle", [Lifecycle(start_s=120, recover_s=90, are_estimates=True), DEFAULT])
+@pytest.mark.parametrize("exiting", [["n1"], NODES])
+def test_a_server_in_a_crash_loop_is_given_up_soon(tmp_path, exiting, lifecycle):
+    finished = run_service(
+        Service(lifecycle=lifecycle, exits_until_s=dict.fromkeys(exiting, NEVER)), tmp_path, quiet_s=0
+    )
+    assert blamed(finished) == [("server-not-back", node) for node in exiting]
+    assert HOPELESS_S <= waited_s(finished) < HOPELESS_S + 10
+
+
+@pytest.mark.parametrize(("lifecycle", "ready_s"), [(ESTIMATED, {"n2": 50}), (Lifecycle(recover_s=60), {})])
+def test_a_server_may_exit_while_a_peer_starts_or_a_declared_limit_lasts(tmp_path, lifecycle, ready_s):
+    run_service(Service(lifecycle=lifecycle, exits_until_s={"n1": 55}, ready_s=ready_s), tmp_path).assert_valid()
+
+
+@pytest.mark.parametrize(
+    ("silent", "silent_s", "lags_s", "expected_s"),
+    [
+        pytest.param([], 0, {}, 1, id="all have the write"),
+        pytest.param(["n2", "n3"], NEVER, {}, 1, id="only the leader responds"),
+        pytest.param([], 0, {"n2": 2}, 2, id="one lags"),
+        pytest.param([], 0, dict.fromkeys(NODES, NEVER), 3, id="the write is lost"),
+        pytest.param(["n1"], 14, {"n2": NEVER, "n3": NEVER}, 14, id="the only node with the write is loading"),
+        pytest.param(["n1"], NEVER, {"n2": NEVER, "n3": NEVER}, 3 + 15, id="it never comes back"),
+        pytest.param(NODES, 5, {}, 5, id="a slow election"),
+        pytest.param(NODES, NEVER, {}, 3 + SILENCE_S, id="a dead cluster"),
+    ],
+)
+def test_the_quiet_period_lasts_as_long_as_the_nodes_need(tmp_path, silent, silent_s, lags_s, expected_s):
+    finished = run_service(Service(failing(nodes=silent, until_s=silent_s), lags_s=lags_s), tmp_path, after_s=0)
+    assert expected_s - 0.1 <= waited_s(finished, "caught up") <= 1.11 * expected_s
+
+
+def test_a_monitor_brings_its_own_events_probes_and_requirements(tmp_path, monkeypatch):
+    class Drained(Probe):
+        name = "drained"
+
+        async def ask(self, node):
+            return "the outbox is not empty"
+
+    def _need_two_samples(run):
+        yield Gap(f"Samples: {sum(op.f == 'sample' for op in run.history.fault_events)}.")
+
+    class Outbox(Monitor):
+        requirements = {"outbox": Requirement([_need_two_samples])}
+
+        @asynccontextmanager
+        async def during_main(self):
+            self.run.recorder.record(Op(process=NEMESIS, type="info", f="sample"))
+            yield
+
+        def list_probes(self):
+            return [Drained(self.run)]
+
+    monkeypatch.setattr(catalogue, "MONITORS", [Outbox])
+    result = run_service(Service(), tmp_path).result
+    assert [gap.rule for gap in result.gaps if not gap.is_tolerated] == ["probe drained", "two_samples"]
+    assert "Samples: 1." in result.reason
