@@ -7,10 +7,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from splitbrain.archive.evidence import NightGap
+from splitbrain.archive.record import Record
+from splitbrain.archive.triage import STATES, Triage, TriagedFinding, estimate_share
 from splitbrain.base.words import format_count
-from splitbrain.harness.archive.evidence import NightGap
-from splitbrain.harness.archive.record import Record
-from splitbrain.harness.archive.triage import STATES, Triage, TriagedFinding, estimate_share
 from splitbrain.reports.story import Story
 from splitbrain.reports.text import format_others, lower_first, sanitize
 from splitbrain.verdicts.verdict import FAILED

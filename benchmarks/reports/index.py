@@ -24,8 +24,8 @@ from pathlib import Path
 from msgspec.structs import replace
 from playwright.sync_api import sync_playwright
 
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
+from splitbrain.archive import index
+from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.publishing import overview
 
 NIGHTS = 30

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import bson
 
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive.store import Run
 from splitbrain.history.reader import read_history
 from splitbrain.workloads.read_back import WRITE_ONCE
 

@@ -13,9 +13,9 @@ from functools import cache
 from pathlib import Path
 from typing import ClassVar, Final, Generic, TypeVar
 
+from splitbrain.archive.record import DECIDED, Record
+from splitbrain.archive.store import Run
 from splitbrain.base.errors import StoreError, UsageError
-from splitbrain.harness.archive.record import DECIDED, Record
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.publishing.keep import keep
 from splitbrain.harness.publishing.pages import current_versions
 from splitbrain.harness.runs.execute import Detail, execute, judge_remains

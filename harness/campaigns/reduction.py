@@ -19,10 +19,10 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.archive.store import Run, create_run
 from splitbrain.base import clock
 from splitbrain.base.errors import SplitbrainError, StoreError, UsageError
 from splitbrain.base.words import format_count
-from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import Campaign, run_campaign

@@ -24,11 +24,11 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.archive import manifests as manifests
+from splitbrain.archive.record import Record
+from splitbrain.archive.store import Run, create_folder
 from splitbrain.base import clock, shutdown
 from splitbrain.base.errors import InfrastructureError, SplitbrainError, StoreError, UndoError
-from splitbrain.harness.archive import manifests as manifests
-from splitbrain.harness.archive.record import Record
-from splitbrain.harness.archive.store import Run, create_folder
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
 from splitbrain.harness.campaigns.executors import Workers
 from splitbrain.harness.campaigns.options import WHOLE, Shard

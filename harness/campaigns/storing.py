@@ -16,10 +16,10 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.archive.record import Record
+from splitbrain.archive.store import Run, create_run
 from splitbrain.base import shutdown
 from splitbrain.base.errors import StoreError, UsageError
-from splitbrain.harness.archive.record import Record
-from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.campaigns.cases import Case, CaseResult
 from splitbrain.harness.judging.outcome import build_failed_result
 from splitbrain.harness.publishing import records

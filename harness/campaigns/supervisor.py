@@ -21,10 +21,10 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any, Final
 
+from splitbrain.archive.store import Run, create_run
 from splitbrain.base import clock, shutdown
 from splitbrain.base.child_process import ChildProcess
 from splitbrain.base.errors import SplitbrainError
-from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
 from splitbrain.harness.campaigns.worker import HardLimit
 from splitbrain.harness.runs.execute import scratch_folder

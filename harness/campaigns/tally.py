@@ -6,10 +6,10 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from splitbrain.archive.manifests import write_exit_code
+from splitbrain.archive.store import Run
 from splitbrain.base import shutdown
 from splitbrain.base.errors import SplitbrainError, StoreError, UndoError
-from splitbrain.harness.archive.manifests import write_exit_code
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.verdicts.verdict import FAILED, INTERRUPTED_CODE, are_enough_decided

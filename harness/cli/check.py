@@ -9,10 +9,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from splitbrain.archive.store import open_run
 from splitbrain.base import system_files
 from splitbrain.base.errors import BudgetError, HistoryError
 from splitbrain.base.output import escape_line
-from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.campaigns.options import parse_executor
 from splitbrain.harness.cli import convert
 from splitbrain.harness.cli.check_result import (

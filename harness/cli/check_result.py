@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from splitbrain.archive.store import Run, reject_planted_link
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.archive.store import Run, reject_planted_link
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.publishing import stories
 from splitbrain.history import History

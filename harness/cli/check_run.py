@@ -10,9 +10,9 @@ import dataclasses
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from splitbrain.archive.store import Run
 from splitbrain.base.errors import BudgetError, HistoryError, UsageError
 from splitbrain.checkers.core.protocol import Budget, Checker
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.cli.check_result import REPORTS_END, CheckResult, with_story, with_story_of_excerpt
 from splitbrain.harness.judging.choosing import apply_process_options, warn_of_idle_pool
 from splitbrain.harness.judging.judge import with_failure

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from splitbrain.archive.store import reject_planted_link
 from splitbrain.base.errors import HistoryError, StoreError, UsageError
-from splitbrain.harness.archive.store import reject_planted_link
 from splitbrain.history.fields import Names, parse_names
 from splitbrain.history.reader import find_run_folder, read_history
 from splitbrain.history.writer import write_edn, write_jsonl

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from importlib import import_module
 from typing import Final
 
+from splitbrain.archive.store import default_store, latest_run, open_run
 from splitbrain.base.errors import SplitbrainError
-from splitbrain.harness.archive.store import default_store, latest_run, open_run
 from splitbrain.harness.cli import run
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser

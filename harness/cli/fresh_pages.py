@@ -12,12 +12,12 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.archive import index
+from splitbrain.archive.marks import KNOWN, read_marks
+from splitbrain.archive.store import Run
+from splitbrain.archive.triage import triage
 from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.base.output import warn
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.marks import KNOWN, read_marks
-from splitbrain.harness.archive.store import Run
-from splitbrain.harness.archive.triage import triage
 from splitbrain.harness.cli.stored_runs import read_hunt
 from splitbrain.harness.publishing import overview, records, stories
 from splitbrain.verdicts.hunt import HuntReport

@@ -10,10 +10,10 @@ from typing import Any, Final, TextIO
 
 import msgspec
 
+from splitbrain.archive.store import Run, default_store
 from splitbrain.base import shutdown
 from splitbrain.base.errors import SplitbrainError, UsageError
 from splitbrain.base.output import escape_line, warn
-from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import FinishedRound, Hunt, HuntOptions, write_report
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options

@@ -7,9 +7,9 @@ import sys
 from collections.abc import Sequence
 from typing import Any, Final
 
+from splitbrain.archive.store import Run, default_store
 from splitbrain.base.output import escape_line
 from splitbrain.base.words import format_count
-from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.night.campaign import ConfigurationRuns, Night, NightCase, NightConfiguration

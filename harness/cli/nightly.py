@@ -9,14 +9,14 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
+from splitbrain.archive.evidence import NightEvidence, find_gaps
+from splitbrain.archive.jobs import read_job
+from splitbrain.archive.marks import KNOWN, find_marks, read_marks
+from splitbrain.archive.record import name_faults
+from splitbrain.archive.store import Run
 from splitbrain.base import clock, system_files
 from splitbrain.base.errors import UsageError
 from splitbrain.base.words import format_count
-from splitbrain.harness.archive.evidence import NightEvidence, find_gaps
-from splitbrain.harness.archive.jobs import read_job
-from splitbrain.harness.archive.marks import KNOWN, find_marks, read_marks
-from splitbrain.harness.archive.record import name_faults
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.headroom import JobRange
 from splitbrain.harness.campaigns.hunt.campaign import DEFAULT_LIMIT_S, Hunt

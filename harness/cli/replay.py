@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from splitbrain.archive.store import default_store, open_run, reject_planted_link
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.archive.store import default_store, open_run, reject_planted_link
 from splitbrain.harness.cli.stored_runs import find_latest, find_run
 from splitbrain.harness.shrink.replay import replay
 from splitbrain.interfaces import arguments

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive.store import Run
 from splitbrain.interfaces.arguments import print_json
 from splitbrain.verdicts.result import Result
 

@@ -14,11 +14,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from splitbrain.archive.marks import find_marks
+from splitbrain.archive.store import default_store
 from splitbrain.base import shutdown
 from splitbrain.base.errors import PlanError, StoreError, UsageError
 from splitbrain.base.system_files import short_name
-from splitbrain.harness.archive.marks import find_marks
-from splitbrain.harness.archive.store import default_store
 from splitbrain.harness.cli import plan_arguments, run_options
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.subject import Subject, find_subject

@@ -29,7 +29,7 @@ from splitbrain.plan import Plan
 from splitbrain.plan.flags import THRESHOLDS, format_flag
 
 if TYPE_CHECKING:
-    from splitbrain.harness.archive.pruning import Retention
+    from splitbrain.archive.pruning import Retention
 
 USAGE: Final = "splitbrain run [SYSTEM | FILE.py | PLAN.toml] [OPTIONS]"
 EXAMPLES: Final = """examples:
@@ -204,7 +204,7 @@ def _add_runs(parser: Parser) -> None:
 
 
 def _parse_limit(text: str) -> Retention:
-    from splitbrain.harness.archive.pruning import parse_limit  # only --keep pays for importing the archive
+    from splitbrain.archive.pruning import parse_limit  # only --keep pays for importing the archive
 
     return parse_limit(text)
 

@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from splitbrain.archive.store import Run, default_store, find_runs, latest_run, open_run
 from splitbrain.base import system_files
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.archive.store import Run, default_store, find_runs, latest_run, open_run
 from splitbrain.harness.cli import fresh_pages
 from splitbrain.harness.cli.check_result import CheckResult
 from splitbrain.harness.cli.result_output import print_result

@@ -10,9 +10,9 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.archive import trust
+from splitbrain.archive.store import Run, default_store, open_run
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.archive import trust
-from splitbrain.harness.archive.store import Run, default_store, open_run
 from splitbrain.harness.campaigns.reduction import (
     REAL_LIMIT_S,
     SIMULATED_LIMIT_S,

@@ -7,8 +7,8 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.archive.store import Run, find_runs, latest_run
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.archive.store import Run, find_runs, latest_run
 from splitbrain.verdicts.hunt import HuntReport
 
 REPORT: Final = "hunt.json"

@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
+from splitbrain.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, Run
 from splitbrain.base.errors import UsageError
 from splitbrain.checkers.core.protocol import Checker
-from splitbrain.harness.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, Run
 from splitbrain.harness.health.exits import find_allowed_exits, find_damaged_nodes
 from splitbrain.harness.health.log_pattern import PATTERN, LogPattern
 from splitbrain.history import History

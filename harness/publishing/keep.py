@@ -18,16 +18,16 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from splitbrain.archive.store import Run, create_run
 from splitbrain.base.deadline import TimeIsUp, deadline_after
 from splitbrain.base.errors import StoreError
-from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.publishing import records
 from splitbrain.harness.publishing.stories import build_run_story, build_story_without_history, render_run
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
-    from splitbrain.harness.archive.record import Record
+    from splitbrain.archive.record import Record
     from splitbrain.harness.runs.finished import FinishedRun
     from splitbrain.harness.runs.resolve import Test
     from splitbrain.reports.story import Story

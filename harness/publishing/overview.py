@@ -7,12 +7,12 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from splitbrain.archive import index, pruning
+from splitbrain.archive.marks import KNOWN, KnownFinding, add_mark, read_marks
+from splitbrain.archive.pruning import Retention
+from splitbrain.archive.store import Run, reject_planted_link
+from splitbrain.archive.triage import Triage, triage
 from splitbrain.base.errors import SplitbrainError, StoreError, UsageError, suggest_name
-from splitbrain.harness.archive import index, pruning
-from splitbrain.harness.archive.marks import KNOWN, KnownFinding, add_mark, read_marks
-from splitbrain.harness.archive.pruning import Retention
-from splitbrain.harness.archive.store import Run, reject_planted_link
-from splitbrain.harness.archive.triage import Triage, triage
 
 PAGE: Final = "index.html"
 TITLE_END: Final = "· splitbrain</title>".encode()

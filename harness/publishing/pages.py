@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from splitbrain.archive.store import Run
 from splitbrain.base import commands, plugin_files
 from splitbrain.base.errors import InfrastructureError, StoreError
 from splitbrain.base.output import warn
 from splitbrain.checkers import sessions
 from splitbrain.checkers.core.compose import check_here
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.judging import suites
 from splitbrain.harness.runs.repeat_command import add_folder

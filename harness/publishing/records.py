@@ -1,4 +1,4 @@
-"""Builds the record of a run: its entry in the store's index (`harness/archive/`).
+"""Builds the record of a run: its entry in the store's index (`splitbrain/archive/`).
 
 A record says what was tested and what was found. Its configuration decides which findings of different runs count as
 the same one, so it leaves out whatever varies between runs of one setup: versions, addresses, seeds and load.
@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from splitbrain.archive import index
+from splitbrain.archive.record import DECIDED, Record, RecordedAnomaly, RunConfiguration
+from splitbrain.archive.store import Run
 from splitbrain.base.errors import PlanError, StoreError, UsageError
 from splitbrain.base.system_files import short_name
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import DECIDED, Record, RecordedAnomaly, RunConfiguration
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.judging.outcome import decide_rest
 from splitbrain.harness.products.choices import forget_values
 from splitbrain.harness.publishing.stories import complete_result

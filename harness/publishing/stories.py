@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from splitbrain.archive.store import Run
 from splitbrain.base import system_files
 from splitbrain.base.deadline import TimeIsUp, deadline_after
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.runs.promises import promises_of
 from splitbrain.history import History
 from splitbrain.plan import Plan

@@ -34,11 +34,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from splitbrain.archive.store import BLIND_SPOTS_FILE, Run
 from splitbrain.base.errors import InfrastructureError, PlanError, SetupError, SplitbrainError, StoreError
 from splitbrain.generator import Generator, clients, phases, sleep, time_limit
 from splitbrain.generator import any_ as either
 from splitbrain.generator.timing import rush_at_faults
-from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, Run
 from splitbrain.harness.faults.blind_spots import describe_blind_spot, describe_blind_spots
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.client_proxy import ClientProxy

@@ -21,11 +21,11 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from splitbrain.archive.store import Run
 from splitbrain.base import output, redaction, shutdown, system_files
 from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError
 from splitbrain.base.ledger import FAULT_KINDS, MANUAL, Ledger, temporary_folder, undo_leftovers
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.faults.catalogue import list_facts

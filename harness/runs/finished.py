@@ -11,7 +11,7 @@ from splitbrain.base import output
 from splitbrain.verdicts.verdict import Anomaly, Outcome, flatten_verdicts
 
 if TYPE_CHECKING:
-    from splitbrain.harness.archive.store import Run
+    from splitbrain.archive.store import Run
     from splitbrain.harness.environments.simulation.recording import Recording
     from splitbrain.harness.runs.resolve import Test
     from splitbrain.history import History

@@ -10,9 +10,9 @@ from contextlib import contextmanager
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+from splitbrain.archive.store import Run
 from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.base.ledger import temporary_folder
-from splitbrain.harness.archive.store import Run
 from splitbrain.interfaces.product_protocol import Node
 
 SIZE_MAX: Final = "16M"

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
+from splitbrain.archive.store import BLIND_SPOTS_FILE, Run
 from splitbrain.base.output import escape_unencodable
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, Run
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.loading import read_within
 from splitbrain.harness.judging.outcome import build_failed_result

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
+from splitbrain.archive.store import Run
 from splitbrain.base import passwords, registry
 from splitbrain.base.errors import InfrastructureError, PlanError, SplitbrainError, suggest_name
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.faults.catalogue import (
     available_faults,
     find_needs,

@@ -14,9 +14,9 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.archive.store import Run
 from splitbrain.base import redaction
 from splitbrain.base.errors import InfrastructureError, SetupError, StoreError
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.health.exits import find_excuse, may_stay_down
 from splitbrain.harness.health.refusals import may_end_writes
 from splitbrain.harness.runs.refused_writes import FurtherWrites, wait_for_a_write

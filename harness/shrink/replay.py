@@ -8,8 +8,8 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.archive.store import Run
 from splitbrain.base.errors import SplitbrainError, UsageError
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.publishing.keep import without_certificates
 from splitbrain.harness.publishing.stories import list_finished

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from splitbrain.archive.store import default_store
 from splitbrain.base import system_files
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.archive.store import default_store
 from splitbrain.harness.publishing.keep import begin_run, keep
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun

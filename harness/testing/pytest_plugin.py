@@ -199,7 +199,7 @@ def _can_restart(config: pytest.Config) -> bool:
 
 def judged(request: pytest.FixtureRequest) -> FinishedRun:
     """The finished run of this test's seed. A run outside the simulation is kept in the store, with its logs."""
-    from splitbrain.harness.archive.store import default_store
+    from splitbrain.archive.store import default_store
     from splitbrain.harness.runs import processor_limit
     from splitbrain.harness.runs.resolve import select
     from splitbrain.harness.testing.plans import allow_if_file, run_plan
@@ -239,7 +239,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> None:
 
 def cluster(request: pytest.FixtureRequest) -> Iterator[DrivenCluster]:
     """Real servers and their faults, as the mark `cluster` describes them. The test's recorded calls are judged."""
-    from splitbrain.harness.archive.store import default_store
+    from splitbrain.archive.store import default_store
     from splitbrain.harness.testing.cluster import DrivenCluster, DrivenRun, resolve_for_test
 
     run = None

@@ -7,7 +7,7 @@ from typing import Final
 from urllib.parse import quote
 from xml.etree import ElementTree
 
-from splitbrain.harness.archive.triage import STATES, URGENT, TriagedFinding
+from splitbrain.archive.triage import STATES, URGENT, TriagedFinding
 from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.ci.markdown import escape_markdown
 from splitbrain.reports.night import DETAIL_MAX, SEEN, NightCombination, NightSummary, describe_place, format_frequency

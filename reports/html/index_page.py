@@ -16,9 +16,9 @@ from urllib.parse import quote
 
 from markupsafe import Markup
 
+from splitbrain.archive.record import DECIDED, Record
+from splitbrain.archive.triage import STATES, URGENT, Triage, TriagedFinding
 from splitbrain.base.words import format_count
-from splitbrain.harness.archive.record import DECIDED, Record
-from splitbrain.harness.archive.triage import STATES, URGENT, Triage, TriagedFinding
 from splitbrain.reports.html.shell import embed_json, render_page
 from splitbrain.reports.html.svg import element, group
 from splitbrain.reports.night import count_failed_runs, find_longest_outage_s, format_frequency

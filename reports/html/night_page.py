@@ -8,7 +8,7 @@ from typing import Any
 
 from markupsafe import Markup
 
-from splitbrain.harness.archive.triage import STATES, TriagedFinding, estimate_share
+from splitbrain.archive.triage import STATES, TriagedFinding, estimate_share
 from splitbrain.reports.ci.night import render_night_markdown
 from splitbrain.reports.html.index_page import STATE_LABELS, describe_finding, format_night, link_to_run
 from splitbrain.reports.html.picture import draw_story

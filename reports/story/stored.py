@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from splitbrain.archive.store import Run
 from splitbrain.base.errors import SplitbrainError
-from splitbrain.harness.archive.store import Run
 from splitbrain.history import History
 from splitbrain.history.reader import read_history
 from splitbrain.history.servers import FILE as SERVERS_FILE

@@ -26,8 +26,8 @@ from rich.cells import cell_len, set_cell_size
 from rich.console import Console
 from rich.text import Text
 
+from splitbrain.archive.store import Run, default_store
 from splitbrain.base.plugin_files import add_to_command
-from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.fail_over import find_fail_over
 from splitbrain.interfaces.upgrades import parse_version

@@ -16,10 +16,10 @@ from textual import events
 from textual.app import App
 from textual.binding import BindingType
 
+from splitbrain.archive.record import Record
+from splitbrain.archive.triage import URGENT, Triage
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.base.words import format_count
-from splitbrain.harness.archive.record import Record
-from splitbrain.harness.archive.triage import URGENT, Triage
 from splitbrain.history.operations import OK
 from splitbrain.reports.html.page import FILTERS
 from splitbrain.reports.story.picture import draw_story

@@ -12,10 +12,10 @@ from numpy.typing import NDArray
 from rich.cells import set_cell_size
 from rich.text import Text
 
+from splitbrain.archive.record import Record
+from splitbrain.archive.triage import STATES, Triage
 from splitbrain.base import plugin_files
 from splitbrain.base.words import format_count, format_number
-from splitbrain.harness.archive.record import Record
-from splitbrain.harness.archive.triage import STATES, Triage
 from splitbrain.reports.html.index_page import format_night
 from splitbrain.reports.html.page import list_settings
 from splitbrain.reports.story.calls import ClientCall, describe_call, label_call, read_call

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
+from splitbrain.archive import index
+from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
 
 STORE = RunConfiguration("store", "register", "sim")
 

@@ -14,7 +14,7 @@ from typing import Any, ClassVar
 
 import pytest
 
-from splitbrain.harness.archive.store import create_run
+from splitbrain.archive.store import create_run
 from splitbrain.harness.campaigns import executors
 from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.executors import Workers

@@ -11,10 +11,10 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.archive.store import Run
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.health.availability import Availability
 from splitbrain.history import Header, History
 from splitbrain.history.op import NEMESIS, Op

@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 from splitbrain import execute, resolve
+from splitbrain.archive.store import Run
 from splitbrain.base import plugin_files
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.publishing.stories import load_stored
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve_stored

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive.store import Run
 from splitbrain.history.files import read_content
 
 Json = dict[str, Any]

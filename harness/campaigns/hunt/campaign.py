@@ -23,11 +23,11 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
+from splitbrain.archive.record import DECIDED, Record
+from splitbrain.archive.store import Run
 from splitbrain.base import clock
 from splitbrain.base.system_files import short_name
 from splitbrain.base.words import format_count
-from splitbrain.harness.archive.record import DECIDED, Record
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.headroom import JobRange

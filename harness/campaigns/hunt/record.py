@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
+from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
+from splitbrain.archive.store import Run
 from splitbrain.base import clock
-from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns.cases import find_versions
 from splitbrain.harness.publishing.records import configuration_of, variant_of
 from splitbrain.plan import Plan

@@ -9,8 +9,8 @@ from typing import ClassVar, Final
 
 import msgspec
 
+from splitbrain.archive.record import DECIDED
 from splitbrain.base.words import join_words
-from splitbrain.harness.archive.record import DECIDED
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError, WorkerContext
 from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck, check_instruments
 from splitbrain.harness.campaigns.hunt.novelty import find_signs

@@ -14,9 +14,9 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.archive import index
+from splitbrain.archive.record import Expect, Record, name_faults, name_night
 from splitbrain.base import clock
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import Expect, Record, name_faults, name_night
 from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify

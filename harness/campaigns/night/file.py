@@ -29,10 +29,10 @@ from typing import Annotated, Any, Final, get_args
 
 import msgspec
 
+from splitbrain.archive.record import Expect
 from splitbrain.base.errors import PlanError, UsageError, find_meant
 from splitbrain.base.memory import read_bounded
 from splitbrain.checkers.core.kinds import COMMON_KINDS
-from splitbrain.harness.archive.record import Expect
 from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration, find_combination
 from splitbrain.harness.judging.findings import list_installed_kinds

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.archive.record import DECIDED
 from splitbrain.base import registry
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.archive.record import DECIDED
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults

@@ -10,13 +10,13 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from splitbrain.archive import index
+from splitbrain.archive.evidence import NightGap
+from splitbrain.archive.marks import read_marks
+from splitbrain.archive.pruning import parse_limit
+from splitbrain.archive.store import Run, default_store
+from splitbrain.archive.triage import Triage, triage
 from splitbrain.base import shutdown
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.evidence import NightGap
-from splitbrain.harness.archive.marks import read_marks
-from splitbrain.harness.archive.pruning import parse_limit
-from splitbrain.harness.archive.store import Run, default_store
-from splitbrain.harness.archive.triage import Triage, triage
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.campaigns.tally import SURPRISE_CODE, pick_most_urgent
 from splitbrain.harness.publishing import overview, records

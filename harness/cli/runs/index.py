@@ -6,8 +6,8 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.store import default_store
+from splitbrain.archive import index
+from splitbrain.archive.store import default_store
 from splitbrain.harness.publishing import overview, records
 from splitbrain.interfaces.arguments import Parser, add_known, add_store
 

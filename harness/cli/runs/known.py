@@ -6,9 +6,9 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from splitbrain.archive.marks import KNOWN
+from splitbrain.archive.store import default_store
 from splitbrain.base.words import format_count
-from splitbrain.harness.archive.marks import KNOWN
-from splitbrain.harness.archive.store import default_store
 from splitbrain.harness.publishing import overview
 from splitbrain.interfaces.arguments import Parser, add_known, add_store
 from splitbrain.reports.night import describe_place

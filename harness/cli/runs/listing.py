@@ -6,9 +6,9 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from splitbrain.archive.store import Run, default_store, find_runs
 from splitbrain.base.errors import UsageError
 from splitbrain.base.output import escape_line
-from splitbrain.harness.archive.store import Run, default_store, find_runs
 from splitbrain.interfaces.arguments import Parser, add_store
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.harness.archive.marks import KNOWN, read_marks
-from splitbrain.harness.archive.merging import merge_night
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive.marks import KNOWN, read_marks
+from splitbrain.archive.merging import merge_night
+from splitbrain.archive.store import Run
 from splitbrain.harness.campaigns.night import summary
 from splitbrain.interfaces.arguments import Parser, add_known
 

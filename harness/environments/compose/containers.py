@@ -18,9 +18,9 @@ from typing import Any, Final
 import docker.errors
 from docker import DockerClient
 
+from splitbrain.archive.store import MISSING_LOG
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.ledger import Change, Ledger
-from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.environments.compose import undo
 from splitbrain.harness.environments.compose.exits import LAG_S, ExitWatch
 from splitbrain.harness.environments.docker.access import has_route

@@ -10,8 +10,8 @@ from typing import IO
 
 import docker.errors
 
+from splitbrain.archive.store import MISSING_LOG
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.environments.docker.kept_log import LOG_BYTES_MAX
 from splitbrain.harness.environments.docker.node import DockerNode
 from splitbrain.harness.environments.supervised import SupervisedCluster

@@ -18,10 +18,10 @@ from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from splitbrain.archive.store import MISSING_LOG
 from splitbrain.base import commands
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.ledger import Ledger
-from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, uses_faketime
 from splitbrain.harness.environments.docker.availability import NEED_QUEUE, why_no_queue
 from splitbrain.harness.environments.docker.network import IptablesNet

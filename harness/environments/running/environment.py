@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from splitbrain.archive.store import NO_ACCESS_TO_LOGS
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.archive.store import NO_ACCESS_TO_LOGS
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.product_protocol import members_at
 from splitbrain.interfaces.protocols import CLIENTS, Cluster, Option

@@ -14,8 +14,8 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any, Final
 
+from splitbrain.archive.store import MISSING_LOG
 from splitbrain.base.errors import InfrastructureError, RemoteError
-from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker.control import Control

@@ -7,8 +7,8 @@ from xml.etree import ElementTree
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
-from splitbrain.harness.archive.triage import triage
+from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
+from splitbrain.archive.triage import triage
 from splitbrain.reports.ci.night import render_night_junit, render_night_markdown
 from splitbrain.reports.html.night_page import render_night
 from splitbrain.reports.night import NightSummary

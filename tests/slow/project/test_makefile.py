@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from splitbrain.harness.archive.store import Run, find_runs
+from splitbrain.archive.store import Run, find_runs
 from tests.support import ROOT
 from tests.support.documents import text
 

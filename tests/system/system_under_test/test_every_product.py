@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
+from splitbrain.archive import index
 from splitbrain.harness import cli
-from splitbrain.harness.archive import index
 from splitbrain.harness.campaigns.night.known_anomalies import read_entries
 from tests.support import ROOT
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.archive.store import Run
 from splitbrain.harness import cli
-from splitbrain.harness.archive.store import Run
 from splitbrain.history.functions import is_read_only
 from splitbrain.history.reader import read_history
 

@@ -7,9 +7,9 @@ from urllib.parse import quote, quote_plus, unquote_plus
 
 import pytest
 
+from splitbrain.archive.store import Run
 from splitbrain.base import redaction
 from splitbrain.base.redaction import redact
-from splitbrain.harness.archive.store import Run
 from splitbrain.history.header import Header
 from splitbrain.history.op import Op
 from splitbrain.history.recorder import Recorder

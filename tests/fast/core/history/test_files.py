@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.archive.store import Run
 from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.transactions.column_reader import read_transactions
-from splitbrain.harness.archive.store import Run
 from splitbrain.history import files, reader
 from splitbrain.history.columnar import read_columns
 from splitbrain.history.events import Events

@@ -10,10 +10,10 @@ from dataclasses import replace
 
 import pytest
 
+from splitbrain.archive import index
+from splitbrain.archive.store import Run
 from splitbrain.base import shutdown
 from splitbrain.base.errors import StoreError
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns.cases import Case, CaseResult
 from splitbrain.harness.campaigns.night.campaign import Night, NightCase, NightConfiguration
 from splitbrain.harness.campaigns.runner import ATTEMPTS, run_campaign

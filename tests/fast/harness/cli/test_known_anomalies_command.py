@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from splitbrain.archive.record import DECIDED
+from splitbrain.archive.store import create_run
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness import cli
-from splitbrain.harness.archive.record import DECIDED
-from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.night import known_anomalies as entries
 from splitbrain.harness.campaigns.night.campaign import NightCase

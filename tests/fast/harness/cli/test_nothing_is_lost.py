@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.archive.store import Run
 from splitbrain.base.errors import HistoryError, StoreError
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.cli import main
 from splitbrain.harness.publishing import overview
 from splitbrain.history import reader

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.archive.store import Run, create_run
 from splitbrain.base.errors import StoreError
-from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.cli import cleanup, main
 from splitbrain.plan import Plan
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 import splitbrain
+from splitbrain.archive.store import Run, open_run
 from splitbrain.base.errors import HistoryError
-from splitbrain.harness.archive.store import Run, open_run
 from splitbrain.harness.cli import main
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.history import files

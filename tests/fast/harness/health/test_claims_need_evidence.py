@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
+from splitbrain.archive.store import Run
 from splitbrain.checkers.core.protocol import CheckerInfo
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.health.evidence import NEEDS, RecordedRun
 from splitbrain.harness.judging.run_facts import find_log_checkers, read_servers
 from splitbrain.harness.runs.execute import execute

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive.store import Run
 from splitbrain.harness.products.fresh_keys import FreshKeys
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.resolve import resolve

@@ -8,8 +8,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from splitbrain.archive.record import RunConfiguration
 from splitbrain.checkers.core.kinds import COMMON_KINDS
-from splitbrain.harness.archive.record import RunConfiguration
 from splitbrain.harness.publishing.records import configuration_of, versions_of
 from splitbrain.harness.runs.promises import promises_of
 from splitbrain.harness.runs.resolve import find_system

@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 import pytest
 
+from splitbrain.archive.store import create_run
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.judging.findings import list_installed_kinds
 from splitbrain.harness.publishing import stories

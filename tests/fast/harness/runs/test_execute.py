@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain import Observer, Plan, execute, keep, resolve, run_plan
+from splitbrain.archive import index
 from splitbrain.base.errors import PlanError, SetupError
-from splitbrain.harness.archive import index
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.finished import RunInterrupted

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
+from splitbrain.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, create_run
 from splitbrain.base import registry
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, create_run
 from splitbrain.harness.judging.run_facts import Failure, find_log_checkers, read_failure
 from splitbrain.harness.publishing import keep, stories
 from splitbrain.harness.runs.read_back import find_unchecked, read_and_judge

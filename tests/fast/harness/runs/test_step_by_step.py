@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from splitbrain.harness.archive.store import open_run
+from splitbrain.archive.store import open_run
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.history.op import NEMESIS

@@ -1,7 +1,7 @@
 """The index of a store that someone else made runs none of its text."""
 
-from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
-from splitbrain.harness.archive.triage import triage
+from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
+from splitbrain.archive.triage import triage
 from splitbrain.reports.html.index_page import render_index
 
 

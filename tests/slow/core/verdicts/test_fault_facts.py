@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from splitbrain import Plan, Result, run_plan
+from splitbrain.archive.store import open_run
 from splitbrain.base import plugin_files, registry
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.cli import main
 from splitbrain.harness.faults.process import KILL
 from splitbrain.harness.runs.promises import promises_of

@@ -12,10 +12,10 @@ import pytest
 from msgspec import structs
 
 from splitbrain import simulate
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.evidence import NightEvidence, find_gaps
-from splitbrain.harness.archive.jobs import Job
-from splitbrain.harness.archive.manifests import Manifest
+from splitbrain.archive import index
+from splitbrain.archive.evidence import NightEvidence, find_gaps
+from splitbrain.archive.jobs import Job
+from splitbrain.archive.manifests import Manifest
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.hunt.rounds import Round, RoundFacts
 from splitbrain.harness.campaigns.night import matrix

@@ -8,8 +8,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive import index
+from splitbrain.archive.store import Run
 from splitbrain.harness.cli import main
 from splitbrain.history.files import digest_of
 from tests.support.campaigns import make_cases_here

@@ -13,8 +13,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive import index
+from splitbrain.archive.store import Run
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import ATTEMPTS, run_campaign
 from splitbrain.harness.cli import main

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from splitbrain import Anomaly, AnomalyKind, Budget, CheckerInfo, Header, History, Op, Verdict
-from splitbrain.harness.archive.store import create_run
+from splitbrain.archive.store import create_run
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.judging.findings import list_installed_kinds
 from splitbrain.harness.judging.judge import judge

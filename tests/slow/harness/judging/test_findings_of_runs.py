@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from splitbrain import Budget
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive.store import Run
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.run_facts import RunFacts

@@ -7,9 +7,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from splitbrain.archive.store import create_run
 from splitbrain.base.errors import InfrastructureError, SetupError
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.run_facts import RunFacts, read_servers
 from splitbrain.harness.runs.controller import Controller

@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 import pytest
 
 from splitbrain import Plan, resolve, run_plan
+from splitbrain.archive.store import Run
 from splitbrain.base import registry
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.cli import main
 from splitbrain.history.files import digest_of
 from splitbrain.plan.plan import merge_fields

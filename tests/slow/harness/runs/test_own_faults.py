@@ -5,10 +5,10 @@ import os
 
 import pytest
 
+from splitbrain.archive import trust
 from splitbrain.base.errors import InfrastructureError, PlanError
 from splitbrain.base.ledger import Ledger
 from splitbrain.base.shell import ShellCommand
-from splitbrain.harness.archive import trust
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.faults.nemesis import FaultNemesis

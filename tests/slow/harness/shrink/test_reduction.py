@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.archive.store import open_run
+from splitbrain.archive.store import open_run
 from splitbrain.harness.cli import main
 
 PLAN = """

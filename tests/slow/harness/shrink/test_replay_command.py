@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from splitbrain.harness.archive.store import open_run
+from splitbrain.archive.store import open_run
 from splitbrain.harness.cli import main
 from splitbrain.history.files import read_content
 

@@ -8,7 +8,7 @@ import signal
 import pytest
 
 from splitbrain import run_plan
-from splitbrain.harness.archive.store import open_run
+from splitbrain.archive.store import open_run
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.resolve import resolve

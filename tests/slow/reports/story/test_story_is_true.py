@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive.store import Run
 from splitbrain.harness.cli import main
 from splitbrain.harness.publishing.keep import write_result
 from splitbrain.harness.runs.execute import execute

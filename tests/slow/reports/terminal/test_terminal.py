@@ -33,7 +33,7 @@ PROGRAM = """
 import sys
 from pathlib import Path
 
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive.store import Run
 from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.terminal.report import print_verdict
 

@@ -19,8 +19,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from splitbrain.archive.store import Run
 from splitbrain.base.ledger import LedgerEntry
-from splitbrain.harness.archive.store import Run
 from splitbrain.history.reader import read_history
 from tests.support.containers import made_by
 

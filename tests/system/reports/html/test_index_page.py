@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
-from splitbrain.harness.archive.triage import triage
+from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
+from splitbrain.archive.triage import triage
 from splitbrain.reports.html.index_page import render_index
 
 pytestmark = pytest.mark.browser

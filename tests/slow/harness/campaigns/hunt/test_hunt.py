@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.archive import index
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.archive import index
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.hunt import campaign
 from splitbrain.harness.campaigns.hunt.campaign import LAG, Hunt, HuntOptions

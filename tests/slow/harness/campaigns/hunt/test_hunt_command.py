@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain import run_plan
-from splitbrain.harness.archive.store import open_run
+from splitbrain.archive.store import open_run
 from splitbrain.harness.campaigns.hunt.rounds import Round
 from splitbrain.harness.campaigns.hunt.single_faults import (
     describe_faults,

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.archive import index
 from splitbrain.checkers.durability.checker import Durability
-from splitbrain.harness.archive import index
 from splitbrain.harness.campaigns.night.file import WrittenConfiguration
 from splitbrain.harness.cli import main
 from splitbrain.verdicts.verdict import Verdict

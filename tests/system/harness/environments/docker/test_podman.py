@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.archive.store import Run, find_runs
 from splitbrain.base import registry
 from splitbrain.harness import cli
-from splitbrain.harness.archive.store import Run, find_runs
 from splitbrain.harness.environments.docker.containers import remove_run, run_labels
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image, find_base

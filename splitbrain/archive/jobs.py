@@ -13,10 +13,10 @@ from typing import Annotated, Final
 
 import msgspec
 
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.manifests import Manifest, is_manifest_folder, read_manifest
-from splitbrain.harness.archive.record import Record
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive import index
+from splitbrain.archive.manifests import Manifest, is_manifest_folder, read_manifest
+from splitbrain.archive.record import Record
+from splitbrain.archive.store import Run
 
 SUMMARIES: Final = "nights/summaries.jsonl"
 _DATED: Final = re.compile(r"\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.archive import index
+from splitbrain.archive.merging import merge_night
+from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
+from splitbrain.archive.triage import triage
 from splitbrain.base import clock
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.merging import merge_night
-from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
-from splitbrain.harness.archive.triage import triage
 from splitbrain.harness.cli import main
 
 

@@ -7,9 +7,9 @@ from datetime import date, timedelta
 
 from msgspec.structs import replace
 
-from splitbrain.harness.archive.marks import KnownFinding
-from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
-from splitbrain.harness.archive.triage import RESOLVED_AFTER, Triage, estimate_share, triage
+from splitbrain.archive.marks import KnownFinding
+from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
+from splitbrain.archive.triage import RESOLVED_AFTER, Triage, estimate_share, triage
 
 FIRST = date(2026, 11, 19)
 STORE = RunConfiguration("store", "register", "sim")

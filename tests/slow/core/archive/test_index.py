@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
+from splitbrain.archive import index
+from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.base.memory import gc_paused
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
 
 STORE = RunConfiguration("store", "register", "sim", {"read": "follower", "share": 0.5, "cas": True})
 

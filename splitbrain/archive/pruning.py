@@ -26,11 +26,11 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Final, Literal
 
+from splitbrain.archive import index
+from splitbrain.archive.marks import KnownFinding
+from splitbrain.archive.record import Record
 from splitbrain.base import clock
 from splitbrain.base.errors import StoreError
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.marks import KnownFinding
-from splitbrain.harness.archive.record import Record
 
 Unit = Literal["runs", "days", "bytes"]
 _UNITS: Final[dict[str, tuple[Unit, int]]] = {

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
+from splitbrain.archive.store import Run, create_run, open_run
 from splitbrain.base.errors import StoreError, UsageError
-from splitbrain.harness.archive.store import Run, create_run, open_run
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Counts, Result
 from splitbrain.verdicts.verdict import Verdict

@@ -11,7 +11,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive.store import Run
 
 FAMILY: Final = "manifests"
 MANIFEST: Final = "manifest.json"

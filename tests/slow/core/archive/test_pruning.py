@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.archive.marks import KNOWN, KnownFinding, add_mark
+from splitbrain.archive.marks import KNOWN, KnownFinding, add_mark
 from splitbrain.harness.cli import main
 from tests.support.archived_runs import STORE, make_run
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.archive.store import Run, create_run
 from splitbrain.base.errors import PlanError, UsageError
-from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.resolve import resolve
 

@@ -14,11 +14,9 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.base import clock
-from splitbrain.base.errors import StoreError, UsageError
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.evidence import NightEvidence, NightGap, find_gaps
-from splitbrain.harness.archive.jobs import (
+from splitbrain.archive import index
+from splitbrain.archive.evidence import NightEvidence, NightGap, find_gaps
+from splitbrain.archive.jobs import (
     CountedJob,
     Job,
     Summary,
@@ -27,10 +25,12 @@ from splitbrain.harness.archive.jobs import (
     read_summaries,
     write_summaries,
 )
-from splitbrain.harness.archive.manifests import is_manifest_folder
-from splitbrain.harness.archive.marks import KnownFinding
-from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Record, day_of, name_night
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive.manifests import is_manifest_folder
+from splitbrain.archive.marks import KnownFinding
+from splitbrain.archive.record import BETWEEN_NIGHTS, Record, day_of, name_night
+from splitbrain.archive.store import Run
+from splitbrain.base import clock
+from splitbrain.base.errors import StoreError, UsageError
 
 
 @dataclass(frozen=True)

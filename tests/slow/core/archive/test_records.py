@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from splitbrain.harness.archive import index
+from splitbrain.archive import index
 from splitbrain.harness.cli import main
 
 

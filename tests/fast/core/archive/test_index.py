@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.archive import index, marks
+from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.base.errors import StoreError, UsageError
-from splitbrain.harness.archive import index, marks
-from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
 
 STORE = RunConfiguration("store", "register", "sim", {"read": "follower", "share": 0.5, "cas": True})
 

@@ -26,11 +26,11 @@ from typing import IO, Final
 
 import msgspec
 
+from splitbrain.archive.record import Record, day_of
+from splitbrain.archive.store import Run
 from splitbrain.base.errors import StoreError
 from splitbrain.base.memory import check_size
 from splitbrain.base.redaction import redact_file
-from splitbrain.harness.archive.record import Record, day_of
-from splitbrain.harness.archive.store import Run
 
 INDEX: Final = "index.jsonl"
 RECORD: Final = "record.jsonl"

@@ -14,13 +14,13 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Final, Literal, NamedTuple
 
+from splitbrain.archive.index import RECORD
+from splitbrain.archive.jobs import CountedJob, Job
+from splitbrain.archive.manifests import Manifest, is_manifest_folder
+from splitbrain.archive.record import Record
+from splitbrain.archive.store import Run
 from splitbrain.base.errors import UsageError
 from splitbrain.base.words import name_some
-from splitbrain.harness.archive.index import RECORD
-from splitbrain.harness.archive.jobs import CountedJob, Job
-from splitbrain.harness.archive.manifests import Manifest, is_manifest_folder
-from splitbrain.harness.archive.record import Record
-from splitbrain.harness.archive.store import Run
 from splitbrain.history.files import is_packed, open_history
 from splitbrain.verdicts.verdict import FAILED
 

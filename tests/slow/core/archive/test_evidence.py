@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.archive.merging import merge_night
+from splitbrain.archive.merging import merge_night
 from splitbrain.harness.cli import main
 from tests.support.campaigns import make_cases_here, make_here
 

@@ -25,8 +25,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from splitbrain.harness.archive.marks import KnownFinding
-from splitbrain.harness.archive.record import (
+from splitbrain.archive.marks import KnownFinding
+from splitbrain.archive.record import (
     BETWEEN_NIGHTS,
     Record,
     RunConfiguration,

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.archive import index
-from splitbrain.harness.archive.marks import KnownFinding
-from splitbrain.harness.archive.pruning import Retention, parse_limit, prune
+from splitbrain.archive import index
+from splitbrain.archive.marks import KnownFinding
+from splitbrain.archive.pruning import Retention, parse_limit, prune
 from tests.support.archived_runs import STORE, make_run
 
 

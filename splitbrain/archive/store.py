@@ -32,13 +32,13 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from splitbrain.archive import trust
 from splitbrain.base import clock
 from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.base.memory import read_bounded
 from splitbrain.base.output import escape_unencodable, warn
 from splitbrain.base.redaction import redact, redact_file
 from splitbrain.base.system_files import short_name
-from splitbrain.harness.archive import trust
 from splitbrain.history.files import HISTORY, PACKED, pack
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Result
