@@ -12,8 +12,8 @@ import pymysql
 from pymysql.cursors import DictCursor
 
 from splitbrain.harness import products as sb
+from splitbrain.harness.clients.url_tls import TlsMode, make_client_context
 from splitbrain.harness.products.sql import INSERT, LEVELS
-from splitbrain.harness.products.url_tls import TlsMode, make_client_context
 from splitbrain.interfaces.conditions import TRANSACTIONS
 
 OPERATOR_S = 30

@@ -22,7 +22,7 @@ from splitbrain.base.system_files import short_name
 from splitbrain.harness.cli import plan_arguments, run_options
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.subject import Subject, find_subject
-from splitbrain.harness.products.choices import reopen
+from splitbrain.harness.clients.choices import reopen
 from splitbrain.harness.runs.finished import RunInterrupted
 from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.promises import find_untested_promises

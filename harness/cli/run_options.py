@@ -13,9 +13,9 @@ import msgspec
 from splitbrain.base import registry, system_files
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.campaigns.options import add_campaign_options
+from splitbrain.harness.clients.programs import CHECK_CLIENT, CLIENT
 from splitbrain.harness.faults import targets
 from splitbrain.harness.faults.shapes import SHAPES
-from splitbrain.harness.products.client_programs import CHECK_CLIENT, CLIENT
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.runs.default_faults import names_faults
 from splitbrain.harness.runs.repeat_command import format_value

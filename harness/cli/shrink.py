@@ -23,7 +23,7 @@ from splitbrain.harness.campaigns.reduction import (
 from splitbrain.harness.cli.plan_arguments import warn_of_ignored
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.stored_runs import find_latest, find_run
-from splitbrain.harness.products.choices import COMMANDS, with_commands
+from splitbrain.harness.clients.choices import COMMANDS, with_commands
 from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.harness.shrink.shrinker import ShrinkResult

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from splitbrain.harness.clients.http import JsonStream, open_http, request_json
 from splitbrain.harness.products.faults import fail_over_fault, product_fault
-from splitbrain.harness.products.http import JsonStream, open_http, request_json
 from splitbrain.harness.products.key_value import KeyValue, Pauses, Refused
 from splitbrain.harness.products.membership import Elastic
 from splitbrain.harness.products.recipes import apt, conda, go_module, maven, wheel

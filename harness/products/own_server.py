@@ -22,8 +22,8 @@ from typing import Any, Final, NamedTuple, Self
 
 from splitbrain.base import commands
 from splitbrain.base.errors import InfrastructureError, PlanError, SetupError
-from splitbrain.harness.products.choices import insert_values
-from splitbrain.harness.products.client_programs import format_address
+from splitbrain.harness.clients.choices import insert_values
+from splitbrain.harness.clients.programs import format_address
 from splitbrain.harness.products.placeholders import (
     fill_placeholders,
     list_port_names,

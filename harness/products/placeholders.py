@@ -20,7 +20,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from splitbrain.base.errors import PlanError, suggest_name
-from splitbrain.harness.products.client_programs import format_address
+from splitbrain.harness.clients.programs import format_address
 from splitbrain.interfaces.product_protocol import Node
 
 VALUES: Final = ("node", "host", "port", "data", "number")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
-from splitbrain.harness.products.http import JsonStream
+from splitbrain.harness.clients.http import JsonStream
 from splitbrain.harness.products.key_value import KeyValueClient, Refused
 from splitbrain.history.op import Op
 

@@ -19,8 +19,8 @@ from splitbrain.archive.record import DECIDED, Record, RecordedAnomaly, RunConfi
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import PlanError, StoreError, UsageError
 from splitbrain.base.system_files import short_name
+from splitbrain.harness.clients.choices import forget_values
 from splitbrain.harness.judging.outcome import decide_rest
-from splitbrain.harness.products.choices import forget_values
 from splitbrain.harness.publishing.stories import complete_result
 from splitbrain.harness.runs.resolve import find_system, select
 from splitbrain.interfaces.options import unprefix_options

@@ -39,6 +39,8 @@ from splitbrain.base.errors import InfrastructureError, PlanError, SetupError, S
 from splitbrain.generator import Generator, clients, phases, sleep, time_limit
 from splitbrain.generator import any_ as either
 from splitbrain.generator.timing import rush_at_faults
+from splitbrain.harness.clients.fresh_keys import UNSUPPORTED, FreshKeys, record_key_prefix
+from splitbrain.harness.clients.urls import is_program
 from splitbrain.harness.faults.blind_spots import describe_blind_spot, describe_blind_spots
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.client_proxy import ClientProxy
@@ -53,8 +55,6 @@ from splitbrain.harness.faults.schedule.sampling import draw_faults
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.triggers import ELECTED, POLL_S, TriggerWatch
 from splitbrain.harness.faults.targets import needs_leader
-from splitbrain.harness.products.client_urls import is_program
-from splitbrain.harness.products.fresh_keys import UNSUPPORTED, FreshKeys, record_key_prefix
 from splitbrain.harness.runs.audit import Auditor, can_audit
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
 from splitbrain.harness.runs.default_faults import without_clock_faults

@@ -26,11 +26,11 @@ from splitbrain.base import output, redaction, shutdown, system_files
 from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError
 from splitbrain.base.ledger import FAULT_KINDS, MANUAL, Ledger, temporary_folder, undo_leftovers
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.harness.clients.programs import UnsupportedWorkloadError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.faults.catalogue import list_facts
 from splitbrain.harness.judging.run_facts import Failure
-from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs.client_logs import logging_to
 from splitbrain.harness.runs.controller import Controller, UnreachableClockError
 from splitbrain.harness.runs.driver import Driver

@@ -7,9 +7,9 @@ import json
 
 from splitbrain.base import output, redaction
 from splitbrain.base.ledger import LedgerEntry
+from splitbrain.harness.clients.programs import CLIENT
+from splitbrain.harness.clients.urls import find_url_clients
 from splitbrain.harness.environments.compose.undo import find_address
-from splitbrain.harness.products.client_programs import CLIENT
-from splitbrain.harness.products.client_urls import find_url_clients
 
 
 def remove_test_data(entry: LedgerEntry) -> bool:

@@ -7,7 +7,7 @@ import re
 from typing import Final
 
 from splitbrain.base import passwords, redaction
-from splitbrain.harness.products import http_requests
+from splitbrain.harness.clients import http_requests
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan

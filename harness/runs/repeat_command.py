@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.products.client_urls import is_url
+from splitbrain.harness.clients.urls import is_url
 from splitbrain.harness.runs.ignored_options import find_changed_fields, find_ignored
 from splitbrain.harness.runs.resolve import fill_in_options, select
 from splitbrain.interfaces.environment_kind import environment_traits

@@ -18,6 +18,10 @@ import msgspec
 from splitbrain.archive.store import Run
 from splitbrain.base import passwords, registry
 from splitbrain.base.errors import InfrastructureError, PlanError, SplitbrainError, suggest_name
+from splitbrain.harness.clients.choices import draw_choices
+from splitbrain.harness.clients.fresh_keys import UNSUPPORTED
+from splitbrain.harness.clients.programs import CHECK_CLIENT, CLIENT, with_client_programs
+from splitbrain.harness.clients.urls import UrlClients, find_url_clients, is_url, with_url_clients
 from splitbrain.harness.faults.catalogue import (
     available_faults,
     find_needs,
@@ -28,10 +32,6 @@ from splitbrain.harness.faults.catalogue import (
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs, check_targets
 from splitbrain.harness.faults.targets import with_nodes_for_services
 from splitbrain.harness.judging import suites
-from splitbrain.harness.products.choices import draw_choices
-from splitbrain.harness.products.client_programs import CHECK_CLIENT, CLIENT, with_client_programs
-from splitbrain.harness.products.client_urls import UrlClients, find_url_clients, is_url, with_url_clients
-from splitbrain.harness.products.fresh_keys import UNSUPPORTED
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.products.placeholders import refuse_in_client
 from splitbrain.harness.runs import promises

@@ -16,8 +16,7 @@ from typing import Any
 from urllib3 import HTTPConnectionPool
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.products.client_urls import CALL_S, UrlClients
-from splitbrain.harness.products.url_tls import (
+from splitbrain.harness.clients.url_tls import (
     CA_FILE,
     CLIENT_FILE,
     ENCRYPTED,
@@ -25,6 +24,7 @@ from splitbrain.harness.products.url_tls import (
     TlsParameter,
     make_client_context,
 )
+from splitbrain.harness.clients.urls import CALL_S, UrlClients
 from splitbrain.interfaces.system import STATUS_S
 from splitbrain.system_under_test.etcd import READ, EtcdStore, ask, encode_range, read_status
 from splitbrain.system_under_test.etcd_watch import WatchableEtcd

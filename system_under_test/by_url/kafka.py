@@ -13,8 +13,7 @@ from confluent_kafka.admin import AdminClient
 from msgspec.structs import replace
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.products.client_urls import CALL_S, UrlClients
-from splitbrain.harness.products.url_tls import (
+from splitbrain.harness.clients.url_tls import (
     CA_FILE,
     CLIENT_FILE,
     ENCRYPTED,
@@ -23,6 +22,7 @@ from splitbrain.harness.products.url_tls import (
     TlsMode,
     TlsParameter,
 )
+from splitbrain.harness.clients.urls import CALL_S, UrlClients
 from splitbrain.plan import Plan
 from splitbrain.system_under_test.kafka import OPTIONS, Kafka
 from splitbrain.system_under_test.kafka_client import connection_settings, create_topics

@@ -17,9 +17,7 @@ from pymongo.errors import CollectionInvalid
 from pymongo.write_concern import WriteConcern
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.products.client_urls import CALL_S, ClientUrl, UrlClients
-from splitbrain.harness.products.sql import READ_OPTION
-from splitbrain.harness.products.url_tls import (
+from splitbrain.harness.clients.url_tls import (
     CA_FILE,
     CLIENT_FILE,
     ENCRYPTED,
@@ -28,6 +26,8 @@ from splitbrain.harness.products.url_tls import (
     TlsMode,
     TlsParameter,
 )
+from splitbrain.harness.clients.urls import CALL_S, ClientUrl, UrlClients
+from splitbrain.harness.products.sql import READ_OPTION
 from splitbrain.interfaces.system import STATUS_S
 from splitbrain.plan import Setting
 from splitbrain.system_under_test.mongodb import CAUSAL_SESSIONS, READ_CONCERN, WRITE_CONCERN, Mongodb

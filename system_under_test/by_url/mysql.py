@@ -11,8 +11,7 @@ from typing import Any
 import pymysql
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.products.client_urls import CALL_S
-from splitbrain.harness.products.url_tls import (
+from splitbrain.harness.clients.url_tls import (
     ANY_MODE,
     CA_FILE,
     CLIENT_FILE,
@@ -21,6 +20,7 @@ from splitbrain.harness.products.url_tls import (
     TlsParameter,
     make_client_context,
 )
+from splitbrain.harness.clients.urls import CALL_S
 from splitbrain.system_under_test.by_url.sql import SqlByUrl
 from splitbrain.system_under_test.mysql_family import MysqlClients
 

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from nats.js.errors import NotFoundError
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.products.client_urls import CALL_S, UrlClients
-from splitbrain.harness.products.url_tls import TlsMode
+from splitbrain.harness.clients.url_tls import TlsMode
+from splitbrain.harness.clients.urls import CALL_S, UrlClients
 from splitbrain.system_under_test.nats import READ, REPLICAS_MAX, Nats, dial, try_to_create_bucket
 
 REPLICAS = sb.Option(

@@ -10,7 +10,7 @@ from psycopg import pq
 
 from splitbrain.base.errors import PlanError
 from splitbrain.harness import products as sb
-from splitbrain.harness.products.url_tls import ANY_MODE, CA_FILE, ENCRYPTED, VERIFIED, TlsMode, TlsParameter
+from splitbrain.harness.clients.url_tls import ANY_MODE, CA_FILE, ENCRYPTED, VERIFIED, TlsMode, TlsParameter
 from splitbrain.interfaces.protocols import Cluster
 from splitbrain.system_under_test.by_url.sql import SqlByUrl
 from splitbrain.system_under_test.postgres import PostgresClients

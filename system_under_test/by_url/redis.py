@@ -15,8 +15,7 @@ import redis
 
 from splitbrain.base.errors import PlanError
 from splitbrain.harness import products as sb
-from splitbrain.harness.products.client_urls import CALL_S, ClientUrl, UrlClients
-from splitbrain.harness.products.url_tls import (
+from splitbrain.harness.clients.url_tls import (
     CA_FILE,
     CLIENT_FILE,
     ENCRYPTED,
@@ -25,6 +24,7 @@ from splitbrain.harness.products.url_tls import (
     TlsMode,
     TlsParameter,
 )
+from splitbrain.harness.clients.urls import CALL_S, ClientUrl, UrlClients
 from splitbrain.interfaces.product_protocol import Address
 from splitbrain.interfaces.system import STATUS_S
 from splitbrain.plan import Plan, Setting

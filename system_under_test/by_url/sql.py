@@ -10,7 +10,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.products.client_urls import CALL_S, UrlClients
+from splitbrain.harness.clients.urls import CALL_S, UrlClients
 from splitbrain.harness.products.sql import ISOLATION_OPTION, READ_OPTION
 from splitbrain.interfaces.system import STATUS_S
 

@@ -10,7 +10,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.products.client_urls import CALL_S, UrlClients
+from splitbrain.harness.clients.urls import CALL_S, UrlClients
 from splitbrain.system_under_test.zookeeper import READ, ZooKeeper, ZooKeeperStore
 
 

@@ -16,12 +16,12 @@ from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck, check
 from splitbrain.harness.campaigns.hunt.novelty import find_signs
 from splitbrain.harness.campaigns.hunt.states import find_states
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
+from splitbrain.harness.clients.programs import WrongClientError
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.health.exits import may_stay_down
 from splitbrain.harness.judging.outcome import decide_rest
 from splitbrain.harness.judging.run_facts import read_servers
 from splitbrain.harness.judging.voided import is_voided
-from splitbrain.harness.products.client_programs import WrongClientError
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from splitbrain.harness.campaigns.hunt.balancer import Picks
-from splitbrain.harness.products.choices import ChoicePlaceholder, find_choices, with_values
+from splitbrain.harness.clients.choices import ChoicePlaceholder, find_choices, with_values
 from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.interfaces.options import find_option_name, unprefix_options

@@ -34,10 +34,10 @@ from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
 from splitbrain.harness.campaigns.hunt.settings import SettingDraws
 from splitbrain.harness.campaigns.hunt.setups import SetupDraws, is_race
 from splitbrain.harness.campaigns.hunt.states import ReachedStates
+from splitbrain.harness.clients.choices import reopen
 from splitbrain.harness.faults.blind_spots import BUGS, describe_blind_spots
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
 from splitbrain.harness.faults.schedule.episodes import draw_episodes
-from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.promises import may_kill_all
 from splitbrain.harness.runs.resolve import Test, can_stop_early, resolve, select
 from splitbrain.history.profile import Profile

@@ -27,7 +27,7 @@ from splitbrain.harness.campaigns.tally import (
     RunTally,
     pick_most_urgent,
 )
-from splitbrain.harness.products.choices import draw_choices
+from splitbrain.harness.clients.choices import draw_choices
 from splitbrain.harness.publishing.records import configuration_of
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.plan import Plan

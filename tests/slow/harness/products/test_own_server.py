@@ -12,7 +12,7 @@ import pytest
 
 from splitbrain.base.errors import SetupError, UsageError
 from splitbrain.harness.cli.plan_arguments import parse, parse_fields
-from splitbrain.harness.products.client_programs import ProgramClient
+from splitbrain.harness.clients.programs import ProgramClient
 from splitbrain.harness.products.own_server import SYSTEM, fill_in
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.interfaces.product_protocol import members_at

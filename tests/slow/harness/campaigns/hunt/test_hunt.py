@@ -29,7 +29,7 @@ from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.tally import RunTally
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.stored_runs import find_latest, find_run
-from splitbrain.harness.products.choices import find_choices
+from splitbrain.harness.clients.choices import find_choices
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.op import NEMESIS, Op

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain.base.ledger import Ledger
+from splitbrain.harness.clients.urls import find_url_clients
 from splitbrain.harness.products import open_http
-from splitbrain.harness.products.client_urls import find_url_clients
 from splitbrain.history.op import Op
 from splitbrain.system_under_test.etcd import ask, encode, encode_range
 from tests.support import ROOT

@@ -27,8 +27,8 @@ from typing import Any, Final, Protocol
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from splitbrain.harness.clients.program import LOG
 from splitbrain.harness.faults.client_proxy import ClientProxy, Connection, Direction
-from splitbrain.harness.products.client_program import LOG
 from splitbrain.history.answers import MALFORMED
 from splitbrain.history.op import Op
 from splitbrain.interfaces.product_protocol import members_at

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.archive.store import Run
-from splitbrain.harness.products.fresh_keys import FreshKeys
+from splitbrain.harness.clients.fresh_keys import FreshKeys
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.op import Op

@@ -17,9 +17,9 @@ from splitbrain.base.errors import PlanError, PluginImportError, SetupError, Und
 from splitbrain.base.ledger import Ledger, list_leftovers
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.cli.plan_arguments import parse
-from splitbrain.harness.products import client_urls
-from splitbrain.harness.products.client_programs import with_client_programs
-from splitbrain.harness.products.client_urls import find_url_clients, parse_url
+from splitbrain.harness.clients import urls as client_urls
+from splitbrain.harness.clients.programs import with_client_programs
+from splitbrain.harness.clients.urls import find_url_clients, parse_url
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.op import Op

@@ -24,11 +24,9 @@ from msgspec.structs import replace
 from splitbrain.base import redaction, registry
 from splitbrain.base.blocking_calls import call
 from splitbrain.base.errors import PlanError, SetupError
-from splitbrain.harness.products.client_programs import NamesOperations, format_address
-from splitbrain.harness.products.client_urls import NOT_ALLOWED_S, ClientUrl, UrlClients
-from splitbrain.harness.products.fresh_keys import record_key_prefix
-from splitbrain.harness.products.http import CUT_OFF, open_pool, send_request
-from splitbrain.harness.products.http_requests import (
+from splitbrain.harness.clients.fresh_keys import record_key_prefix
+from splitbrain.harness.clients.http import CUT_OFF, open_pool, send_request
+from splitbrain.harness.clients.http_requests import (
     OPTIONS,
     AnswerShapeError,
     Api,
@@ -38,7 +36,9 @@ from splitbrain.harness.products.http_requests import (
     list_declared,
     parse_api,
 )
-from splitbrain.harness.products.url_tls import TlsMode
+from splitbrain.harness.clients.programs import NamesOperations, format_address
+from splitbrain.harness.clients.url_tls import TlsMode
+from splitbrain.harness.clients.urls import NOT_ALLOWED_S, ClientUrl, UrlClients
 from splitbrain.history.answers import MALFORMED
 from splitbrain.history.op import Op
 from splitbrain.interfaces.protocols import Cluster

@@ -14,9 +14,9 @@ import pytest
 from splitbrain.base import registry
 from splitbrain.base.blocking_calls import call
 from splitbrain.base.errors import PlanError
+from splitbrain.harness.clients.urls import find_url_clients
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.faults.client_proxy import ClientProxy
-from splitbrain.harness.products.client_urls import find_url_clients
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan

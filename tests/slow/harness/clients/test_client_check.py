@@ -17,7 +17,7 @@ import pytest
 
 from splitbrain.base import registry
 from splitbrain.harness.cli import main
-from splitbrain.harness.products.client_check import ClientCheck
+from splitbrain.harness.clients.program_check import ClientCheck
 from splitbrain.history.files import read_content
 from splitbrain.workloads.starters import format_starter
 
@@ -116,8 +116,8 @@ def serving(habit: str) -> Iterator[int]:
 @pytest.fixture
 def run(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch):
     """Runs a client with a habit against a server with one. Returns the exit code and the output."""
-    monkeypatch.setattr("splitbrain.harness.products.client_check.LAG_S", 0.5)
-    monkeypatch.setattr("splitbrain.harness.products.client_check.REQUEST_S", 60)
+    monkeypatch.setattr("splitbrain.harness.clients.program_check.LAG_S", 0.5)
+    monkeypatch.setattr("splitbrain.harness.clients.program_check.REQUEST_S", 60)
     (tmp_path / "client.py").write_text(CLIENT)
 
     def run(client: str, server: str = "plain", *more: str) -> tuple[int, str]:

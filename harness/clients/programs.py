@@ -18,9 +18,8 @@ from collections.abc import Coroutine, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from splitbrain.base.errors import PlanError, SetupError
-from splitbrain.harness.products.choices import insert_values
-from splitbrain.harness.products.client_check import ClientCheck
-from splitbrain.harness.products.client_program import (
+from splitbrain.harness.clients.choices import insert_values
+from splitbrain.harness.clients.program import (
     GRACE_S,
     LOG,
     ClientProgram,
@@ -28,6 +27,7 @@ from splitbrain.harness.products.client_program import (
     complete,
     lacks_result,
 )
+from splitbrain.harness.clients.program_check import ClientCheck
 from splitbrain.history.answers import MALFORMED, AnswerCheck
 from splitbrain.history.header import Header
 from splitbrain.history.op import Op

@@ -28,16 +28,16 @@ from splitbrain.base import output, passwords, redaction, registry, shutdown
 from splitbrain.base.blocking_calls import call
 from splitbrain.base.errors import InfrastructureError, PlanError, SetupError, suggest_name
 from splitbrain.base.ledger import Change, LedgerEntry, fingerprint_variables, undo_leftovers
-from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.products.choices import insert_values
-from splitbrain.harness.products.client_programs import CLIENT, format_address
-from splitbrain.harness.products.url_tls import (
+from splitbrain.harness.clients.choices import insert_values
+from splitbrain.harness.clients.programs import CLIENT, format_address
+from splitbrain.harness.clients.url_tls import (
     ENCRYPTED,
     TlsMode,
     TlsParameter,
     check_tls_mode,
     normalize_tls_parameters,
 )
+from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.product_protocol import LOOPBACK, Members, members_at

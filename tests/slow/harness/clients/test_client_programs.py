@@ -13,8 +13,8 @@ import pytest
 
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.cli import main
-from splitbrain.harness.products.client_program import ProgramAnswer, complete, lacks_result
-from splitbrain.harness.products.client_programs import ClientPrograms, ProgramClient
+from splitbrain.harness.clients.program import ProgramAnswer, complete, lacks_result
+from splitbrain.harness.clients.programs import ClientPrograms, ProgramClient
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
 from splitbrain.workloads.protocol import Workload
@@ -94,7 +94,7 @@ def test_an_operation_whose_program_fails_is_indeterminate_and_the_next_one_succ
     command: str, fault: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if fault == "late":
-        monkeypatch.setattr("splitbrain.harness.products.client_program.GRACE_S", 120)
+        monkeypatch.setattr("splitbrain.harness.clients.program.GRACE_S", 120)
 
     async def test(programs: ClientPrograms) -> None:
         options = PATIENT if fault == "crash" else OPTIONS
@@ -237,7 +237,7 @@ def test_arguments_and_results_are_not_mistaken_for_each_other() -> None:
 def test_the_children_of_a_hung_program_die_with_a_killed_harness() -> None:
     harness = """
 import asyncio, os
-from splitbrain.harness.products.client_program import ClientProgram
+from splitbrain.harness.clients.program import ClientProgram
 async def main():
     program = await ClientProgram.start(f"read line; exec 3>/proc/{os.getpid()}/fd/1; sleep 999 & kill -9 $PPID; wait")
     await program.ask(99)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.products.http_requests import AnswerShapeError, find_value, format_values, parse_api
+from splitbrain.harness.clients.http_requests import AnswerShapeError, find_value, format_values, parse_api
 from splitbrain.harness.runs.resolve import resolve
 
 READ = {"http_read": "GET /items/{key}"}

@@ -16,9 +16,9 @@ import pytest
 
 from splitbrain.base.errors import SetupError
 from splitbrain.harness.cli import main
+from splitbrain.harness.clients import http_client
+from splitbrain.harness.clients.http import open_pool, send_request
 from splitbrain.harness.environments.running.environment import RunningCluster
-from splitbrain.harness.products import http_client
-from splitbrain.harness.products.http import open_pool, send_request
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.op import Op
 
