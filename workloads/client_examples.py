@@ -6,7 +6,7 @@
         Exchange("read", answer=41),
     )
 
-The reference of workloads and the starters of client programs show them. `client_check.py` sends them to a program.
+The reference of workloads and the starters of client programs show them. `program_check.py` sends them to a program.
 """
 
 from __future__ import annotations

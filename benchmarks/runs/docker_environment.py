@@ -20,8 +20,8 @@ from functools import partial
 
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.cluster import DockerCluster
-from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
+from splitbrain.harness.environments.linux.control import Control
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
 OPTIONS = {option.name: option.default for option in SYSTEM.options}

@@ -3,6 +3,7 @@
 The modules beside them are shared:
 
 - `builtin`, `doctor`, `cleaning`: the entry points, and what `splitbrain doctor` and `splitbrain cleanup` do for each
+- `linux/`: commands, network faults and disk faults on any Linux node
 - `supervised`: starts, watches and restarts the programs of a node
 - `server`, `installed`: run installed programs without a container
 - `ssh_connection`: runs commands over SSH, on containers and machines alike

@@ -1,4 +1,4 @@
-"""The harness's side of `docker/node_image/file_calls.py`, which traces the file calls of real servers."""
+"""The harness's side of `linux/node_image/file_calls.py`, which traces the file calls of real servers."""
 
 from __future__ import annotations
 

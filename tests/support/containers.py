@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from splitbrain.harness.environments.docker.cluster import DockerCluster
-from splitbrain.harness.environments.docker.control import Control
+from splitbrain.harness.environments.linux.control import Control
 from splitbrain.interfaces.protocols import Net, Processes
 
 T = TypeVar("T")

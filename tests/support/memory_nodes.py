@@ -13,10 +13,10 @@ from collections.abc import Sequence
 from typing import Any
 
 from splitbrain.base.errors import RemoteError
-from splitbrain.harness.environments.docker.control import Control
-from splitbrain.harness.environments.docker.network import SHOW_ADDRESSES
-from splitbrain.harness.environments.docker.node_image import CHAIN, CONNECT, HEARD_FOLDER, TELL_LINKS
-from splitbrain.harness.environments.docker.rules import SAVE
+from splitbrain.harness.environments.linux.control import Control
+from splitbrain.harness.environments.linux.network import SHOW_ADDRESSES
+from splitbrain.harness.environments.linux.node_image import CHAIN, CONNECT, HEARD_FOLDER, TELL_LINKS
+from splitbrain.harness.environments.linux.rules import SAVE
 from splitbrain.harness.environments.ssh.node import SERVER
 from splitbrain.harness.environments.ssh_connection import CompletedCommand
 
@@ -107,7 +107,7 @@ class MemoryNodes:
 
 
 class MemoryRemote:
-    """Implements `harness.environments.docker.control.Remote` for one node."""
+    """Implements `harness.environments.linux.control.Remote` for one node."""
 
     def __init__(self, nodes: MemoryNodes, name: str) -> None:
         self.nodes = nodes

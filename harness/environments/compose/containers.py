@@ -25,16 +25,21 @@ from splitbrain.harness.environments.compose import undo
 from splitbrain.harness.environments.compose.exits import LAG_S, ExitWatch
 from splitbrain.harness.environments.docker.access import has_route
 from splitbrain.harness.environments.docker.containers import run_labels
-from splitbrain.harness.environments.docker.control import Control
-from splitbrain.harness.environments.docker.engine import ALREADY_IN_STATE, ENGINE_ERRORS, format_error
-from splitbrain.harness.environments.docker.host import ContainerOnHost, why_no_host_access
+from splitbrain.harness.environments.docker.engine import (
+    ALREADY_IN_STATE,
+    ENGINE_ERRORS,
+    format_error,
+    why_no_host_access,
+)
 from splitbrain.harness.environments.docker.loopback import choose_hosts, reserve_port
-from splitbrain.harness.environments.docker.network import IptablesNet
-from splitbrain.harness.environments.docker.node_image import HEARD_FOLDER, PROBE_PORT
-from splitbrain.harness.environments.docker.remotes import ThreadedRemote, run_with_exec, run_with_nsenter
-from splitbrain.harness.environments.docker.rules import LinkFaults
+from splitbrain.harness.environments.docker.remotes import run_with_exec, run_with_nsenter
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.tunnel import Forwarding, Tunnel, open_tunnel
+from splitbrain.harness.environments.linux.control import Control, ThreadedRemote
+from splitbrain.harness.environments.linux.host import ContainerOnHost
+from splitbrain.harness.environments.linux.network import IptablesNet
+from splitbrain.harness.environments.linux.node_image import HEARD_FOLDER, PROBE_PORT
+from splitbrain.harness.environments.linux.rules import LinkFaults
 from splitbrain.harness.environments.ssh_connection import CompletedCommand
 from splitbrain.history.servers import KILLED, Limit, Overrun, ServerExit
 from splitbrain.interfaces.lifecycle import Lifecycle

@@ -39,7 +39,7 @@ from splitbrain.harness.environments.docker.containers import RUN_LABEL
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
-from splitbrain.harness.environments.docker.node_image import CHAIN
+from splitbrain.harness.environments.linux.node_image import CHAIN
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import CLIENTS, Cluster, Option, list_capabilities
 from splitbrain.interfaces.system import System

@@ -22,8 +22,8 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.ledger import FAULT_KINDS, LedgerEntry, undo_leftovers
 from splitbrain.harness.environments.docker.containers import OWNER_LABEL, RUN_LABEL, run_labels
 from splitbrain.harness.environments.docker.engine import connect, find_engine
-from splitbrain.harness.environments.docker.node_image import CHAIN
 from splitbrain.harness.environments.docker.owner import is_alive
+from splitbrain.harness.environments.linux.node_image import CHAIN
 
 HELPER_COMMAND: Final = ("sh", "-c", (Path(__file__).parent / "helper.sh").read_text(encoding="utf-8"), "helper", CHAIN)
 """As it is, this command removes our firewall rules. With the probe port appended, it runs a helper."""

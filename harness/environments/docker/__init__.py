@@ -2,11 +2,10 @@
 
 - `environment`, `availability`, `trials`: the entry point, its options, and what the engine's machine supports
 - `engine`, `threads`: the connection to the engine
-- `images`, `product_images`, `node_image/`: finding and building images
+- `images`, `product_images`: finding and building images
 - `provision`, `containers`, `node`, `cluster`, `kept_log`: the containers of a run
 - `access` (with `loopback`, `tunnel`, `relay`): reaching nodes, with or without a route
-- `control`, `remotes`, `host`: running commands on nodes
-- `network` (with `rules`), `processes`, `clocks`, `disks`: the fault interfaces
-- `traced_disks`, `volume`, `torn_writes`, `unsynced_names`: the parts of disks that `local` uses too
+- `remotes`: running commands on nodes without SSH
+- `processes`, `clocks`, `disks`: the fault interfaces, which build on `../linux/`
 - `leftovers`, `owner`: cleaning up after a killed harness
 """

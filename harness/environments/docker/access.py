@@ -22,10 +22,10 @@ from splitbrain.harness.environments.docker import loopback
 from splitbrain.harness.environments.docker.containers import NodeContainer
 from splitbrain.harness.environments.docker.engine import TIMEOUT_S, format_error
 from splitbrain.harness.environments.docker.loopback import Endpoint
-from splitbrain.harness.environments.docker.node_image import PYTHON
 from splitbrain.harness.environments.docker.remotes import run_with_exec, start_exec
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.tunnel import ENGINE_HEADER, Forwarding, Tunnel, open_tunnel
+from splitbrain.harness.environments.linux.node_image import PYTHON
 
 SSH_PORT: Final = 22
 CONNECT_S: Final = 1.5

@@ -8,21 +8,18 @@ it. The checks look at the current user, the available devices, and the engine's
 
 from __future__ import annotations
 
-import os
 import shutil
-import subprocess
-import sys
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
 from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, X86_64, find_lacking_clocks
-from splitbrain.harness.environments.docker import node_image
-from splitbrain.harness.environments.docker.engine import find_machine
-from splitbrain.harness.environments.docker.host import MINIMAL_ENVIRONMENT, why_no_host_access
+from splitbrain.harness.environments.docker.engine import find_machine, why_no_host_access
 from splitbrain.harness.environments.docker.trials import fails_on_engine
-from splitbrain.harness.environments.docker.volume import why_no_loop_device
+from splitbrain.harness.environments.linux import node_image
+from splitbrain.harness.environments.linux.packet_queue import NEED_QUEUE, NO_QUEUE, QUEUE_TRIAL, why_no_queue
+from splitbrain.harness.environments.linux.volume import why_no_loop_device
 from splitbrain.interfaces.conditions import CLOCK_FAULTS, Condition
 from splitbrain.interfaces.protocols import POWER_OFF, Option
 from splitbrain.interfaces.system import System
@@ -60,11 +57,6 @@ OPTIONS: Final = (
 )
 """The environment's options."""
 NEED_LOOP_DISKS: Final = (POWER_OFF, "disk full", "disk read-only", "disk slow", "disk hung")
-NEED_QUEUE: Final = ("shapes", "clogs")
-"""The capabilities that need the packet queue."""
-QUEUE_TRIAL: Final = "import sys; sys.path.insert(0, sys.argv[1]); import link_queue; link_queue.bind(7)"
-"""Tries to bind a packet queue. Runs in a temporary network namespace."""
-NO_QUEUE: Final = "does not queue packets; load its module nfnetlink_queue"
 
 
 def find_lacking_faults(options: Mapping[str, Any], system: System | None = None) -> dict[str, str]:
@@ -104,16 +96,6 @@ def why_no_loop_disks(options: Mapping[str, Any]) -> str | None:
     if options.get("disk") != "loop":
         return "each node needs its own disk; use --disk loop"
     return None
-
-
-@cache
-def why_no_queue() -> str | None:
-    """Why this machine's kernel cannot queue packets; None if it can, or if testing it would need root."""
-    if os.geteuid() != 0 or shutil.which("unshare") is None:
-        return None
-    command = ["unshare", "--net", sys.executable, "-I", "-S", "-c", QUEUE_TRIAL, str(node_image.FOLDER)]
-    result = subprocess.run(command, capture_output=True, timeout=20, env=MINIMAL_ENVIRONMENT, check=False)  # noqa: S603 (no shell)
-    return None if result.returncode == 0 else f"this kernel {NO_QUEUE}"
 
 
 def _why_no_queue_on_engine() -> str | None:

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from splitbrain.harness.environments.docker.host import ContainerOnHost, run_on_host
-from splitbrain.harness.environments.docker.node_image import TOOLS_FOLDER
+from splitbrain.harness.environments.linux.host import ContainerOnHost, run_on_host
+from splitbrain.harness.environments.linux.node_image import TOOLS_FOLDER
 from splitbrain.harness.environments.server import BOOT_ID, DOMAIN_NAME
 
 BUSYBOX: Final = f"{TOOLS_FOLDER}/busybox"

@@ -11,9 +11,9 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from splitbrain.harness.environments.clock_methods import describe_unreachable
-from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node import DockerNode
-from splitbrain.harness.environments.docker.node_image import CLOCKS, FAKETIME_CLOCKS, TOOLS_FOLDER, faketime_clocks
+from splitbrain.harness.environments.linux.control import Control
+from splitbrain.harness.environments.linux.node_image import CLOCKS, FAKETIME_CLOCKS, TOOLS_FOLDER, faketime_clocks
 
 OFFSET_FILE: Final = f"{TOOLS_FOLDER}/offset"
 

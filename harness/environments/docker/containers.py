@@ -27,10 +27,10 @@ from docker.types import LogConfig
 from splitbrain.base.clock import monotonic_ns, sleep_s
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.archive import pack_files
-from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.engine import GONE_OR_BUSY, format_error
-from splitbrain.harness.environments.docker.host import DEFAULT_PATH
 from splitbrain.harness.environments.docker.owner import identify_this_process
+from splitbrain.harness.environments.linux import node_image
+from splitbrain.harness.environments.linux.host import DEFAULT_PATH
 from splitbrain.interfaces.product_protocol import Start
 
 RUN_LABEL: Final = "splitbrain.run"

@@ -14,13 +14,13 @@ from functools import partial
 from typing import Any, Final
 
 from splitbrain.base.errors import InfrastructureError, RemoteError
-from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node import DockerNode
-from splitbrain.harness.environments.docker.node_image import DISK_TOOL, SYNC_FAULTS
 from splitbrain.harness.environments.docker.remotes import run_with_nsenter
 from splitbrain.harness.environments.docker.threads import Threads
-from splitbrain.harness.environments.docker.traced_disks import TRACED_BREAKAGES, Result, TracedDisks
-from splitbrain.harness.environments.docker.volume import Volume
+from splitbrain.harness.environments.linux.control import Control
+from splitbrain.harness.environments.linux.node_image import DISK_TOOL, SYNC_FAULTS
+from splitbrain.harness.environments.linux.traced_disks import TRACED_BREAKAGES, Result, TracedDisks
+from splitbrain.harness.environments.linux.volume import Volume
 from splitbrain.harness.environments.traced_files import AskTracer
 from splitbrain.history.servers import KILLED_TO_LIFT
 

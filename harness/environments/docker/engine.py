@@ -80,6 +80,16 @@ def find_machine() -> EngineMachine | None:
         return None
 
 
+def why_no_host_access() -> str | None:
+    """Why this process cannot act on containers from outside; None if it can."""
+    machine = find_machine()
+    if machine is not None and not machine.is_here:
+        return "the harness is not root on the engine's machine; run it as root there, with a rootful engine"
+    if os.geteuid() != 0:
+        return "the harness is not root on the engine's machine; run it as root there"
+    return None
+
+
 def _ask_machine(host: str) -> EngineMachine | None:
     if host not in _MACHINES:
         try:

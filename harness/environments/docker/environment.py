@@ -32,12 +32,12 @@ from splitbrain.harness.environments.docker.disks import DockerDisks
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
-from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.processes import DockerProcesses
 from splitbrain.harness.environments.docker.product_images import ProductImages, describe_image, why_no_image
 from splitbrain.harness.environments.docker.provision import Provision
 from splitbrain.harness.environments.docker.threads import Threads
-from splitbrain.harness.environments.docker.traced_disks import ONE_TRACER
+from splitbrain.harness.environments.linux.network import IptablesNet
+from splitbrain.harness.environments.linux.traced_disks import ONE_TRACER
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE, Image

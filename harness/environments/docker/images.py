@@ -26,8 +26,8 @@ from docker.utils import parse_repository_tag
 
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.archive import pack_files
-from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.engine import format_error
+from splitbrain.harness.environments.linux import node_image
 from splitbrain.interfaces.progress import Tell, say_nothing
 
 DEFAULT_BASE: Final = "debian:bookworm-slim"

@@ -21,7 +21,7 @@ from splitbrain.harness.environments.docker.containers import OWNER_LABEL, RUN_L
 from splitbrain.harness.environments.docker.engine import GONE_OR_BUSY, connect
 from splitbrain.harness.environments.docker.images import IMAGE_LABEL, is_our_tag
 from splitbrain.harness.environments.docker.owner import is_alive
-from splitbrain.harness.environments.docker.volume import thaw_disks
+from splitbrain.harness.environments.linux.volume import thaw_disks
 
 THREADS: Final = 16
 

@@ -27,14 +27,14 @@ from splitbrain.harness.environments.docker.containers import (
     make_product_container,
     read_file,
 )
-from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.engine import ALREADY_IN_STATE, ENGINE_ERRORS, format_error
-from splitbrain.harness.environments.docker.host import ContainerOnHost
 from splitbrain.harness.environments.docker.kept_log import KeptLog
 from splitbrain.harness.environments.docker.loopback import Endpoint
-from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, FILE_CALLS, PYTHON, TRACED, TRACER_STATE
 from splitbrain.harness.environments.docker.threads import Threads
-from splitbrain.harness.environments.docker.volume import DATA, Volume
+from splitbrain.harness.environments.linux.control import Control
+from splitbrain.harness.environments.linux.host import ContainerOnHost
+from splitbrain.harness.environments.linux.node_image import DATA_FOLDER, FILE_CALLS, PYTHON, TRACED, TRACER_STATE
+from splitbrain.harness.environments.linux.volume import DATA, Volume
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
 from splitbrain.history.exit_reasons import SEARCHED_LINES
 from splitbrain.interfaces.product_protocol import Start

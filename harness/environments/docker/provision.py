@@ -27,7 +27,6 @@ from splitbrain.harness.environments.docker.containers import (
     remove_run,
     why_ended,
 )
-from splitbrain.harness.environments.docker.control import Control, Remote
 from splitbrain.harness.environments.docker.disks import DockerDisks
 from splitbrain.harness.environments.docker.engine import (
     CONNECTIONS_MAX,
@@ -36,14 +35,15 @@ from splitbrain.harness.environments.docker.engine import (
     format_error,
 )
 from splitbrain.harness.environments.docker.loopback import Endpoint
-from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node import DockerNode, RunContext
-from splitbrain.harness.environments.docker.node_image import CAPTURE, FILE_CALLS, LOG_FOLDER, TRACER_STATE
 from splitbrain.harness.environments.docker.owner import identify_this_process
 from splitbrain.harness.environments.docker.processes import DockerProcesses
-from splitbrain.harness.environments.docker.remotes import ThreadedRemote, run_with_exec
+from splitbrain.harness.environments.docker.remotes import run_with_exec
 from splitbrain.harness.environments.docker.threads import Threads
-from splitbrain.harness.environments.docker.volume import Volume, plan_volumes, thaw_disks
+from splitbrain.harness.environments.linux.control import Control, Remote, ThreadedRemote
+from splitbrain.harness.environments.linux.network import IptablesNet
+from splitbrain.harness.environments.linux.node_image import CAPTURE, FILE_CALLS, LOG_FOLDER, TRACER_STATE
+from splitbrain.harness.environments.linux.volume import Volume, plan_volumes, thaw_disks
 from splitbrain.harness.environments.supervised import start_nodes
 from splitbrain.harness.environments.traced_files import RemoteTracedFiles
 from splitbrain.interfaces.product_protocol import Image

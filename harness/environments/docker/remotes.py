@@ -9,16 +9,13 @@ Limits: with exec, a command that times out keeps running on the node.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import shlex
 import socket
 import ssl
 import subprocess
 import threading
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import Executor
-from functools import partial
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from docker import DockerClient
@@ -26,48 +23,15 @@ from docker.utils.socket import frames_iter
 
 from splitbrain.base.errors import RemoteError
 from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
-from splitbrain.harness.environments.docker.host import MINIMAL_ENVIRONMENT, ContainerOnHost
+from splitbrain.harness.environments.linux.host import MINIMAL_ENVIRONMENT, ContainerOnHost
 from splitbrain.harness.environments.ssh_connection import OUTPUT_BYTES_MAX, CompletedCommand, shorten
 
 JOIN_CGROUPS: Final = 'for group; do shift; [ "$group" = -- ] && break; echo $$ >"$group/cgroup.procs"; done; exec "$@"'
 """A shell script that joins the given control groups, then executes the command after --."""
 LIMIT_INPUT: Final = 'head -c "$0" | "$@"'
 """A shell script that passes only the first $0 bytes of its input to a command."""
-GRACE_S: Final = 1.0
 STDOUT: Final = 1
 STDERR: Final = 2
-
-
-class ThreadedRemote:
-    """Implements `control.Remote` with a blocking function of (arguments, stdin, timeout in seconds)."""
-
-    def __init__(
-        self, node: str, call: Callable[[Sequence[str], bytes, float], CompletedCommand], threads: Executor
-    ) -> None:
-        self._node = node
-        self._call = call
-        self._threads = threads
-
-    async def run(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> CompletedCommand:
-        work = partial(self._call, list(arguments), stdin, timeout_s)
-        try:
-            async with asyncio.timeout(timeout_s + GRACE_S):
-                return await asyncio.get_running_loop().run_in_executor(self._threads, work)
-        except TimeoutError as error:
-            raise RemoteError(self._node, shorten(shlex.join(arguments)), None) from error
-
-    async def check(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> str:
-        result = await self.run(arguments, timeout_s=timeout_s, stdin=stdin)
-        if result.status != 0:
-            raise RemoteError(self._node, shorten(shlex.join(arguments)), result.status, result.errors or result.output)
-        return result.output
-
-    def is_connected(self) -> bool:
-        """Always true, because there is no connection to lose."""
-        return True
-
-    def close(self) -> None:
-        """Does nothing."""
 
 
 def run_with_nsenter(

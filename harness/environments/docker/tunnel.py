@@ -32,9 +32,9 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker import relay
 from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, TIMEOUT_S, format_error
 from splitbrain.harness.environments.docker.loopback import SHARED_HOST
-from splitbrain.harness.environments.docker.node_image import PYTHON
 from splitbrain.harness.environments.docker.relay import FrameKind, Relay
 from splitbrain.harness.environments.docker.remotes import start_exec
+from splitbrain.harness.environments.linux.node_image import PYTHON
 
 ENGINE_HEADER: Final = struct.Struct("!BxxxI")
 """The engine puts this before each piece of an exec's output: 1 for stdout or 2 for stderr, and the length."""

@@ -20,7 +20,7 @@ from splitbrain.harness.environments.clock_methods import (
     find_lacking_clocks,
     uses_faketime,
 )
-from splitbrain.harness.environments.docker.node_image import FOLDER, faketime_clocks, process_clocks
+from splitbrain.harness.environments.linux.node_image import FOLDER, faketime_clocks, process_clocks
 from splitbrain.harness.environments.local.node import LocalNode
 from splitbrain.interfaces.system import System
 

@@ -13,9 +13,9 @@ from typing import Final
 
 from splitbrain.base import commands
 from splitbrain.harness.environments import server
-from splitbrain.harness.environments.docker.node_image import disk_tool, sync_faults
-from splitbrain.harness.environments.docker.traced_disks import Result, TracedDisks
-from splitbrain.harness.environments.docker.volume import Volume, why_no_loop_device
+from splitbrain.harness.environments.linux.node_image import disk_tool, sync_faults
+from splitbrain.harness.environments.linux.traced_disks import Result, TracedDisks
+from splitbrain.harness.environments.linux.volume import Volume, why_no_loop_device
 from splitbrain.harness.environments.local.node import LocalNode
 from splitbrain.harness.environments.traced_files import AskTracer
 

@@ -23,10 +23,10 @@ from splitbrain.base import commands
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.ledger import Ledger
 from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, uses_faketime
-from splitbrain.harness.environments.docker.availability import NEED_QUEUE, why_no_queue
-from splitbrain.harness.environments.docker.network import IptablesNet
-from splitbrain.harness.environments.docker.traced_disks import ONE_TRACER
-from splitbrain.harness.environments.docker.volume import Volume, plan_volumes
+from splitbrain.harness.environments.linux.network import IptablesNet
+from splitbrain.harness.environments.linux.packet_queue import NEED_QUEUE, why_no_queue
+from splitbrain.harness.environments.linux.traced_disks import ONE_TRACER
+from splitbrain.harness.environments.linux.volume import Volume, plan_volumes
 from splitbrain.harness.environments.local.clocks import (
     LocalClocks,
     LocalFaketimeClocks,

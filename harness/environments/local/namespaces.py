@@ -29,10 +29,9 @@ from splitbrain.base import commands
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.ledger import Ledger, LedgerEntry
 from splitbrain.base.workers import end_with_parent
-from splitbrain.harness.environments.docker.control import Control
-from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
-from splitbrain.harness.environments.docker.node_image import FOLDER as NODE_FOLDER
-from splitbrain.harness.environments.docker.remotes import ThreadedRemote
+from splitbrain.harness.environments.linux.control import Control, ThreadedRemote
+from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT
+from splitbrain.harness.environments.linux.node_image import FOLDER as NODE_FOLDER
 from splitbrain.harness.environments.ssh_connection import CompletedCommand
 
 CHAINS: Final = {"filter": "INPUT", "raw": "PREROUTING"}

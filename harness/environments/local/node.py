@@ -27,14 +27,14 @@ from splitbrain.base import commands
 from splitbrain.base.errors import InfrastructureError, RemoteError, SetupError
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.archive import write_files
-from splitbrain.harness.environments.docker.node_image import file_calls
-from splitbrain.harness.environments.docker.volume import DATA, Volume
 from splitbrain.harness.environments.installed import (
     build_command,
     describe_missing,
     expand_search_path,
     list_executables,
 )
+from splitbrain.harness.environments.linux.node_image import file_calls
+from splitbrain.harness.environments.linux.volume import DATA, Volume
 from splitbrain.harness.environments.local.machine import Machine, can_make_machines
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
 from splitbrain.interfaces.product_protocol import Start

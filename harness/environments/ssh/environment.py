@@ -21,7 +21,7 @@ from typing import Any, Final
 
 from splitbrain.base.errors import PlanError, UsageError
 from splitbrain.base.ledger import MANUAL, Ledger, LedgerEntry
-from splitbrain.harness.environments.docker.network import IptablesNet
+from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.environments.ssh.fleet import Fleet
 from splitbrain.harness.environments.ssh.login import SshSettings
 from splitbrain.harness.environments.ssh.machines import SshMachine, parse_machine, read_machines

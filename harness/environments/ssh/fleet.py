@@ -18,10 +18,10 @@ from splitbrain.archive.store import MISSING_LOG
 from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.archive import pack_files
-from splitbrain.harness.environments.docker.control import Control
-from splitbrain.harness.environments.docker.network import IptablesNet
-from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
-from splitbrain.harness.environments.docker.node_image import FOLDER as NODE_FOLDER
+from splitbrain.harness.environments.linux.control import Control
+from splitbrain.harness.environments.linux.network import IptablesNet
+from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT
+from splitbrain.harness.environments.linux.node_image import FOLDER as NODE_FOLDER
 from splitbrain.harness.environments.ssh.login import SshSettings
 from splitbrain.harness.environments.ssh.machines import SshMachine, key_by_name
 from splitbrain.harness.environments.ssh.node import SshNode

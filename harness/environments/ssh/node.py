@@ -12,14 +12,14 @@ from typing import Any, Final, cast, get_args
 
 from splitbrain.base.errors import InfrastructureError, RemoteError, SetupError
 from splitbrain.harness.environments.archive import pack_files
-from splitbrain.harness.environments.docker.control import Control, Remote
-from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, LOG_FOLDER, PYTHON
 from splitbrain.harness.environments.installed import (
     build_command,
     describe_missing,
     expand_search_path,
     list_executables,
 )
+from splitbrain.harness.environments.linux.control import Control, Remote
+from splitbrain.harness.environments.linux.node_image import DATA_FOLDER, LOG_FOLDER, PYTHON
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
 from splitbrain.interfaces.product_protocol import Start
 from splitbrain.interfaces.protocols import ProcessState

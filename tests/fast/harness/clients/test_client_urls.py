@@ -17,7 +17,7 @@ from splitbrain.base.errors import PlanError, PluginImportError, SetupError, Und
 from splitbrain.base.ledger import Ledger, list_leftovers
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.cli.plan_arguments import parse
-from splitbrain.harness.clients import urls as client_urls
+from splitbrain.harness.clients import urls
 from splitbrain.harness.clients.programs import with_client_programs
 from splitbrain.harness.clients.urls import find_url_clients, parse_url
 from splitbrain.harness.runs.repeat_command import repeat_command
@@ -166,8 +166,8 @@ def test_client_faults_are_rejected_if_tls_would_verify_the_name_of_the_proxy(ur
 
 
 def test_a_refused_login_that_passes_does_not_shorten_the_start_limit(monkeypatch) -> None:
-    monkeypatch.setattr(client_urls, "NOT_ALLOWED_S", 0.01)
-    monkeypatch.setattr(client_urls, "RETRY_S", 0.02)
+    monkeypatch.setattr(urls, "NOT_ALLOWED_S", 0.01)
+    monkeypatch.setattr(urls, "RETRY_S", 0.02)
     clients = find_url_clients({"client": "redis://{host}:{port}"})
     clients.prepare = AsyncMock(side_effect=[OSError("database does not exist"), ConnectionRefusedError(), None])
     clients.check_servers = AsyncMock()
@@ -202,7 +202,7 @@ def test_the_drivers_of_a_product_are_closed_although_other_clients_ran(monkeypa
     monkeypatch.setattr(Mongodb, "close_clients", close_clients)
     plan = Plan(on="docker", options={"client": client})
     if clients := find_url_clients(plan.options):
-        system = client_urls.with_url_clients(Mongodb(), clients, plan)
+        system = urls.with_url_clients(Mongodb(), clients, plan)
     else:
         system = with_client_programs(Mongodb(), plan, registry.load("workloads", "register"))
     asyncio.run(system.find_clients().close())
@@ -234,7 +234,7 @@ def test_other_clients_hide_no_method_of_the_system(client: str) -> None:
 @pytest.mark.parametrize(("error", "is_kept"), [(TimeoutError(), True), (OSError("permission denied"), False)])
 def test_data_stays_in_the_ledger_unless_its_creation_definitely_failed(error, is_kept, monkeypatch, tmp_path) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    monkeypatch.setattr(client_urls, "REMOVE_S", 0)
+    monkeypatch.setattr(urls, "REMOVE_S", 0)
     clients = find_url_clients({"client": "redis://{host}:{port}"})
     clients.prepare = clients.remove = AsyncMock(side_effect=error)
     with suppress(UndoError), Ledger("r1", ["db"]) as ledger:

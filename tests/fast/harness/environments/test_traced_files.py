@@ -6,7 +6,7 @@ import json
 import pytest
 
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.environments.docker.node_image import file_calls
+from splitbrain.harness.environments.linux.node_image import file_calls
 from splitbrain.harness.environments.traced_files import RemoteTracedFiles
 from splitbrain.plan.script import Trigger
 

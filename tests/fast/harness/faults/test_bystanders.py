@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.environments.docker.network import IptablesNet
+from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.faults.encounters import build_encounters, with_evidence
 from splitbrain.harness.faults.fault import FaultContext
 from splitbrain.harness.faults.partition import Partition

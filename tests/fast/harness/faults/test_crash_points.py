@@ -7,8 +7,8 @@ from unittest.mock import ANY
 import pytest
 
 from splitbrain.base.errors import InfrastructureError, PlanError
-from splitbrain.harness.environments.docker.node_image import FOLDER
-from splitbrain.harness.environments.docker.node_image.file_calls import (
+from splitbrain.harness.environments.linux.node_image import FOLDER
+from splitbrain.harness.environments.linux.node_image.file_calls import (
     EVENTS,
     THREAD_STARTS,
     FileCall,

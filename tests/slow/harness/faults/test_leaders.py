@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from splitbrain.harness.environments.docker.network import IptablesNet
+from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.faults.leaders import Leaders, choose_hub
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.history.circumstances import ClusterStatus

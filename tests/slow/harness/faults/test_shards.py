@@ -6,7 +6,7 @@ import random
 import pytest
 
 from splitbrain.generator.context import ThreadContext
-from splitbrain.harness.environments.docker.network import IptablesNet
+from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.schedule.script import FaultScript, FaultState

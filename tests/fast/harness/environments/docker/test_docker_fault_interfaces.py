@@ -10,9 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from splitbrain.base.errors import InfrastructureError, RemoteError
-from splitbrain.harness.environments.docker.control import Control
-from splitbrain.harness.environments.docker.network import IptablesNet, parse_reply_numbers, parse_round_trips
-from splitbrain.harness.environments.docker.rules import LinkFaults, format_rules
+from splitbrain.harness.environments.linux.control import Control
+from splitbrain.harness.environments.linux.network import IptablesNet, parse_reply_numbers, parse_round_trips
+from splitbrain.harness.environments.linux.rules import LinkFaults, format_rules
 from splitbrain.harness.environments.ssh.node import SshNode
 from splitbrain.harness.environments.supervised import NodeProcesses
 from splitbrain.harness.products import Start, System

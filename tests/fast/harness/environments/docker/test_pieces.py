@@ -16,12 +16,13 @@ import pytest
 
 from splitbrain.base import registry
 from splitbrain.base.errors import InfrastructureError, PlanError
-from splitbrain.harness.environments.docker import images, leftovers, node_image, owner
+from splitbrain.harness.environments.docker import images, leftovers, owner
 from splitbrain.harness.environments.docker.cluster import LOG_BYTES_MAX, DockerCluster, unpack_logs
 from splitbrain.harness.environments.docker.engine import connect, format_error
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
-from splitbrain.harness.environments.docker.node_image import probe_listener
 from splitbrain.harness.environments.docker.product_images import ProductImages
+from splitbrain.harness.environments.linux import node_image
+from splitbrain.harness.environments.linux.node_image import probe_listener
 from splitbrain.harness.products import Recipe, System
 
 # ── images ───────────────────────────────────────────────────────────────────────────────────────────────────────────

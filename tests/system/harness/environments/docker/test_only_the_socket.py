@@ -20,7 +20,7 @@ from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.loopback import SHARED_HOST
-from splitbrain.harness.environments.docker.node_image import CONNECT
+from splitbrain.harness.environments.linux.node_image import CONNECT
 from splitbrain.harness.products import Members, Node, Start
 from tests.support import ROOT
 from tests.support.containers import made_by

@@ -14,7 +14,7 @@ import pytest
 
 from splitbrain.base import ledger
 from splitbrain.harness.environments import server
-from splitbrain.harness.environments.docker.volume import DATA, plan_volumes
+from splitbrain.harness.environments.linux.volume import DATA, plan_volumes
 from splitbrain.harness.environments.local.environment import LocalEnvironment
 from splitbrain.harness.products import Lifecycle, Start
 from splitbrain.interfaces.protocols import CRASH_POINTS, Cluster

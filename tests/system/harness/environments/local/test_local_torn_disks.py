@@ -16,9 +16,9 @@ from typing import Any
 import pytest
 
 from splitbrain.base import ledger
-from splitbrain.harness.environments.docker import torn_writes, unsynced_names
-from splitbrain.harness.environments.docker.node_image import sync_faults
-from splitbrain.harness.environments.docker.volume import DATA, Volume, plan_volumes
+from splitbrain.harness.environments.linux import torn_writes, unsynced_names
+from splitbrain.harness.environments.linux.node_image import sync_faults
+from splitbrain.harness.environments.linux.volume import DATA, Volume, plan_volumes
 from splitbrain.harness.environments.local.environment import LocalEnvironment
 from splitbrain.harness.products import Start
 from splitbrain.interfaces.protocols import CRASH_POINTS, TRACER

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.environments.docker.node_image import FOLDER
+from splitbrain.harness.environments.linux.node_image import FOLDER
 
 PROGRAM = """
 #define main main_of_traced

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.environments.docker.node_image import process_clocks
-from splitbrain.harness.environments.docker.node_image.process_clocks import (
+from splitbrain.harness.environments.linux.node_image import process_clocks
+from splitbrain.harness.environments.linux.node_image.process_clocks import (
     FUNCTIONS,
     ClockError,
     Vdso,

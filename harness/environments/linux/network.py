@@ -25,9 +25,9 @@ from typing import Any, Final, Literal
 import msgspec
 
 from splitbrain.base.errors import InfrastructureError, RemoteError
-from splitbrain.harness.environments.docker.control import Control
-from splitbrain.harness.environments.docker.node_image import CONNECT, HEARD_FOLDER, PROBE_PORT, TELL_LINKS
-from splitbrain.harness.environments.docker.rules import (
+from splitbrain.harness.environments.linux.control import Control
+from splitbrain.harness.environments.linux.node_image import CONNECT, HEARD_FOLDER, PROBE_PORT, TELL_LINKS
+from splitbrain.harness.environments.linux.rules import (
     SAVE,
     CountsPackets,
     LinkFaults,

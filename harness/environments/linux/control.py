@@ -1,20 +1,24 @@
 """Runs commands on nodes by name, and distinguishes a dead node from a slow one.
 
-When a node does not answer, the engine is asked about its container. "exit code 137, out of memory" is more useful than
+When a node does not answer, its environment is asked why. "exit code 137, out of memory" is more useful than
 "no route to host", and is available seconds earlier.
 """
 
 from __future__ import annotations
 
 import asyncio
+import shlex
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from concurrent.futures import Executor
+from functools import partial
 from typing import Final, Protocol, TypeVar
 
 from splitbrain.base.clock import monotonic_ns
 from splitbrain.base.errors import InfrastructureError, RemoteError
-from splitbrain.harness.environments.ssh_connection import CompletedCommand
+from splitbrain.harness.environments.ssh_connection import CompletedCommand, shorten
 
 T = TypeVar("T")
+GRACE_S: Final = 1.0
 ATTEMPTS: Final = 5
 RETRY_WINDOW_S: Final = 10.0
 """Time limit for starting a third or later attempt."""
@@ -42,6 +46,38 @@ class Remote(Protocol):
 
     def close(self) -> None:
         """Close the connection permanently."""
+
+
+class ThreadedRemote:
+    """Implements `Remote` with a blocking function of (arguments, stdin, timeout in seconds)."""
+
+    def __init__(
+        self, node: str, call: Callable[[Sequence[str], bytes, float], CompletedCommand], threads: Executor
+    ) -> None:
+        self._node = node
+        self._call = call
+        self._threads = threads
+
+    async def run(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> CompletedCommand:
+        work = partial(self._call, list(arguments), stdin, timeout_s)
+        try:
+            async with asyncio.timeout(timeout_s + GRACE_S):
+                return await asyncio.get_running_loop().run_in_executor(self._threads, work)
+        except TimeoutError as error:
+            raise RemoteError(self._node, shorten(shlex.join(arguments)), None) from error
+
+    async def check(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> str:
+        result = await self.run(arguments, timeout_s=timeout_s, stdin=stdin)
+        if result.status != 0:
+            raise RemoteError(self._node, shorten(shlex.join(arguments)), result.status, result.errors or result.output)
+        return result.output
+
+    def is_connected(self) -> bool:
+        """Always true, because there is no connection to lose."""
+        return True
+
+    def close(self) -> None:
+        """Does nothing."""
 
 
 class Control:

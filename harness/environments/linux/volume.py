@@ -38,10 +38,10 @@ from splitbrain.base.clock import sleep_s
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.host_resources import list_mounts_below
 from splitbrain.base.ledger import Ledger
-from splitbrain.harness.environments.docker import unsynced_names
-from splitbrain.harness.environments.docker.host import ContainerOnHost, has_cgroup_v2, run_on_host
-from splitbrain.harness.environments.docker.node_image.disk_tool import find_written_size
-from splitbrain.harness.environments.docker.torn_writes import choose_kept_pieces
+from splitbrain.harness.environments.linux import unsynced_names
+from splitbrain.harness.environments.linux.host import ContainerOnHost, has_cgroup_v2, run_on_host
+from splitbrain.harness.environments.linux.node_image.disk_tool import find_written_size
+from splitbrain.harness.environments.linux.torn_writes import choose_kept_pieces
 from splitbrain.interfaces.protocols import PowerLoss
 from splitbrain.randomness.streams import Random, Streams
 

@@ -19,7 +19,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from splitbrain.harness.environments.docker.node_image import CHAIN, QUEUE
+from splitbrain.harness.environments.linux.node_image import CHAIN, QUEUE
 from splitbrain.interfaces.protocols import Cut, Traffic
 
 SAVE: Final = ("iptables-save", "--counters")

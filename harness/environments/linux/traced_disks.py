@@ -15,8 +15,8 @@ from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.environments.docker.node_image.sync_faults import BREAKAGES, HOLD_S, PAUSE_S
-from splitbrain.harness.environments.docker.volume import Volume
+from splitbrain.harness.environments.linux.node_image.sync_faults import BREAKAGES, HOLD_S, PAUSE_S
+from splitbrain.harness.environments.linux.volume import Volume
 from splitbrain.harness.environments.supervised import SupervisedNode
 from splitbrain.harness.environments.traced_files import AskTracer
 from splitbrain.interfaces.protocols import PowerLoss

@@ -1,4 +1,4 @@
-"""Reaches containers from outside, as root on the engine's machine, through their pids and control groups.
+"""Acts on nodes from outside, as root on their machine: runs programs there, and finds a container's control groups.
 
 All calls block.
 
@@ -7,7 +7,6 @@ Limits: the engine must run on this machine, and its processes must be visible h
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,10 +14,9 @@ from typing import Final
 
 from splitbrain.base import commands
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.environments.docker.engine import find_machine
-from splitbrain.harness.environments.docker.owner import PROC
 
 TIMEOUT_S: Final = 20.0
+PROC: Final = Path("/proc")
 CGROUPS: Final = Path("/sys/fs/cgroup")
 DEFAULT_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 MINIMAL_ENVIRONMENT: Final = {"PATH": DEFAULT_PATH, "LC_ALL": "C"}
@@ -74,16 +72,6 @@ class ContainerOnHost:
 def has_cgroup_v2() -> bool:
     """Whether all controllers of this machine are in the unified hierarchy."""
     return (CGROUPS / "cgroup.controllers").exists()
-
-
-def why_no_host_access() -> str | None:
-    """Why this process cannot act on containers from outside; None if it can."""
-    machine = find_machine()
-    if machine is not None and not machine.is_here:
-        return "the harness is not root on the engine's machine; run it as root there, with a rootful engine"
-    if os.geteuid() != 0:
-        return "the harness is not root on the engine's machine; run it as root there"
-    return None
 
 
 def run_on_host(node: str, arguments: Sequence[str]) -> str:

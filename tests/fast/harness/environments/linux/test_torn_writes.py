@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.environments.docker.torn_writes import PAGE_BYTES, SECTOR_BYTES, choose_kept_pieces
+from splitbrain.harness.environments.linux.torn_writes import PAGE_BYTES, SECTOR_BYTES, choose_kept_pieces
 from splitbrain.randomness.streams import Random
 
 

@@ -17,8 +17,8 @@ import pytest
 
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.disks import describe_probe
-from splitbrain.harness.environments.docker.host import run_on_host
-from splitbrain.harness.environments.docker.node_image import connect, disk_tool
+from splitbrain.harness.environments.linux.host import run_on_host
+from splitbrain.harness.environments.linux.node_image import connect, disk_tool
 
 
 def probe_disk(folder: Path, wait_ms: int) -> str:

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.environments.docker.host import ContainerOnHost
-from splitbrain.harness.environments.docker.node_image import capture, disk_tool, process_clocks, sync_faults
-from splitbrain.harness.environments.docker.node_image.link_queue import LinkShaper, encode_attribute, parse_attributes
-from splitbrain.harness.environments.docker.volume import count_lost_bytes
+from splitbrain.harness.environments.linux.host import ContainerOnHost
+from splitbrain.harness.environments.linux.node_image import capture, disk_tool, process_clocks, sync_faults
+from splitbrain.harness.environments.linux.node_image.link_queue import LinkShaper, encode_attribute, parse_attributes
+from splitbrain.harness.environments.linux.volume import count_lost_bytes
 
 MS = 1_000_000
 PEER = "10.0.0.2"
@@ -295,8 +295,8 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "7" / "cgroup").write_text("4:memory:/docker/abc\n1:name=systemd:/docker/abc\n0::/docker/abc\n")
     for name in ("memory", "systemd", "unified"):
         (tmp_path / "cgroup" / name / "docker/abc").mkdir(parents=True)
-    monkeypatch.setattr("splitbrain.harness.environments.docker.host.PROC", tmp_path)
-    monkeypatch.setattr("splitbrain.harness.environments.docker.host.CGROUPS", tmp_path / "cgroup")
+    monkeypatch.setattr("splitbrain.harness.environments.linux.host.PROC", tmp_path)
+    monkeypatch.setattr("splitbrain.harness.environments.linux.host.CGROUPS", tmp_path / "cgroup")
     return tmp_path
 
 
