@@ -18,7 +18,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from pkgutil import resolve_name
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -31,6 +31,7 @@ from splitbrain.harness.environments.simulation.environment import SimEnvironmen
 from splitbrain.harness.environments.ssh.environment import SshEnvironment, build_ssh_settings, list_machines
 from splitbrain.harness.environments.ssh.inspection import inspect_machines
 from splitbrain.harness.faults.catalogue import find_lacking_kinds, general_faults
+from splitbrain.interfaces.diagnosis import Diagnosis
 from splitbrain.interfaces.environment_kind import Environment, all_environments, find_environment
 from splitbrain.interfaces.protocols import CRASH_POINTS, Tunable
 
@@ -38,30 +39,6 @@ if TYPE_CHECKING:
     from docker import DockerClient
 
 NO_OPTIONS: Final[Mapping[str, Any]] = MappingProxyType({})
-
-
-class Diagnosis(msgspec.Struct, frozen=True):
-    """The result of one check.
-
-    Attributes:
-        environment: The environment's name.
-        capability: What was checked, such as "engine" or a fault.
-        detail: What the check found. For a fault that works, the option that it needs, if any.
-        remedy: What to do if the capability is not available.
-        kind: The environment cannot work without a "requirement", but it can without an "extra" or a "fault".
-    """
-
-    environment: str
-    capability: str
-    available: bool
-    detail: str
-    remedy: str = ""
-    kind: Literal["requirement", "extra", "fault"] = "requirement"
-
-    @property
-    def is_obstacle(self) -> bool:
-        """Whether this keeps the environment from working at all."""
-        return self.kind == "requirement" and not self.available
 
 
 def examine(on: str | None = None, options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:

@@ -20,12 +20,12 @@ from splitbrain.base.output import warn
 from splitbrain.checkers import sessions
 from splitbrain.checkers.core.compose import check_here
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.judging import suites
 from splitbrain.harness.runs.repeat_command import add_folder
 from splitbrain.history import History
 from splitbrain.history.files import digest_of
 from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.recording import Recording
 from splitbrain.interfaces.system import System
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.html.messages import FILE, decode_messages, encode_messages, pair_messages

@@ -28,7 +28,6 @@ from splitbrain.base.ledger import FAULT_KINDS, MANUAL, Ledger, temporary_folder
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.clients.programs import UnsupportedWorkloadError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.faults.catalogue import list_facts
 from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.runs.client_logs import logging_to
@@ -43,6 +42,7 @@ from splitbrain.harness.runs.promises import judges_sessions
 from splitbrain.harness.runs.read_back import read_and_judge, result_of_failure
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.history.files import digest_of
+from splitbrain.interfaces.recording import MESSAGES
 from splitbrain.verdicts.fault_facts import FAULTS_FILE, encode_facts
 
 Detail = Literal["nothing", "messages", "everything"]

@@ -12,9 +12,9 @@ from splitbrain.verdicts.verdict import Anomaly, Outcome, flatten_verdicts
 
 if TYPE_CHECKING:
     from splitbrain.archive.store import Run
-    from splitbrain.harness.environments.simulation.recording import Recording
     from splitbrain.harness.runs.resolve import Test
     from splitbrain.history import History
+    from splitbrain.interfaces.recording import Recording
     from splitbrain.plan import Plan
     from splitbrain.plan.script import FileOperation
     from splitbrain.randomness.moments import Memory

@@ -10,7 +10,6 @@ import msgspec
 
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import SplitbrainError, UsageError
-from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.publishing.keep import without_certificates
 from splitbrain.harness.publishing.stories import list_finished
 from splitbrain.harness.runs.execute import execute, scratch_folder
@@ -18,6 +17,7 @@ from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.history.files import digest_of, read_content
 from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.recording import Recording
 from splitbrain.reports.traces.chrome_trace import build_chrome_trace
 from splitbrain.reports.traces.full_trace import format_events
 from splitbrain.verdicts.result import Result

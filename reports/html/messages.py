@@ -21,7 +21,7 @@ from splitbrain.reports.html.packing import Blobs
 from splitbrain.reports.text import NAME_LIMIT, sanitize
 
 if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.recording import RecordedEvent
+    from splitbrain.interfaces.recording import RecordedEvent
 
 FILE: Final = "messages.json.gz"
 BYTES_MAX: Final = 64 << 20

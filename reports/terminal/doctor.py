@@ -15,7 +15,7 @@ from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.text import NAME_LIMIT, PARAGRAPH_LIMIT, sanitize, to_ascii
 
 if TYPE_CHECKING:
-    from splitbrain.harness.environments.doctor import Diagnosis
+    from splitbrain.interfaces.diagnosis import Diagnosis
     from splitbrain.verdicts.verdict import Answer
 
 WIDEST: Final = 100

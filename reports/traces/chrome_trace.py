@@ -18,7 +18,7 @@ from splitbrain.history.op import NEMESIS, Op
 from splitbrain.reports.traces import full_trace
 
 if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.recording import RecordedEvent
+    from splitbrain.interfaces.recording import RecordedEvent
 
 CLIENTS: Final = 1
 NODES: Final = 2

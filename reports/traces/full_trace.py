@@ -1,6 +1,6 @@
 """Renders the full recording of a simulated run as text or for Perfetto: messages, disks, timers, tasks.
 
-As text, one line for each event of a recording (`harness/environments/simulation/recording.py`):
+As text, one line for each event of a recording (`splitbrain/interfaces/recording.py`):
 
     1.204113 s  n2       deliver  data from n1, 96 bytes  #841  ···\\["n1","append?",1,...
 
@@ -20,7 +20,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.recording import RecordedEvent
+    from splitbrain.interfaces.recording import RecordedEvent
 
 FIRST_PID: Final = 10
 SENT, RECEIVED, DISK, TASKS, REPORTED = range(1, 6)

@@ -43,13 +43,13 @@ from splitbrain.harness.environments.simulation.handles import (
     numbered_gathers,
 )
 from splitbrain.harness.environments.simulation.process import CONTROL, CURRENT, Killed, Process
-from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.environments.simulation.refusals import DeadlockError, RefusingLoop, SimulationError, refuse
 from splitbrain.harness.environments.simulation.scheduling import make_ready_queue
 from splitbrain.harness.environments.simulation.spinning import interrupt_spins
 from splitbrain.harness.environments.simulation.timers import Timers
 from splitbrain.harness.environments.simulation.trace import FOLD_NUMBERS, Trace
 from splitbrain.harness.environments.simulation.world import World
+from splitbrain.interfaces.recording import Recording
 from splitbrain.randomness.moments import parse_memory, parse_skips, undo_skips
 from splitbrain.randomness.streams import Streams
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import zip_longest
 from typing import Final
 
-from splitbrain.harness.environments.simulation.recording import RecordedEvent, Recording
+from splitbrain.interfaces.recording import RecordedEvent, Recording
 
 COMMON_SHOWN: Final = 5
 

@@ -24,11 +24,11 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.cluster import SimCluster
 from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks, SimDisks, SimNet, SimProcesses
 from splitbrain.harness.environments.simulation.loop import SimLoop
-from splitbrain.harness.environments.simulation.recording import EVENTS_MAX, MESSAGES_MAX, Recording
 from splitbrain.harness.environments.simulation.world import World, read_world
 from splitbrain.history.op import Op
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import CRASH_POINTS, Cluster, Simulated, list_capabilities
+from splitbrain.interfaces.recording import EVENTS_MAX, MESSAGES_MAX, Recording
 from splitbrain.interfaces.system import System
 from splitbrain.randomness.streams import Streams
 

@@ -8,9 +8,9 @@ from typing import Any, Final
 from splitbrain.harness.environments.simulation.base_loop import BaseLoop
 from splitbrain.harness.environments.simulation.network import Network
 from splitbrain.harness.environments.simulation.process import Process
-from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.environments.simulation.refusals import refuse
 from splitbrain.harness.environments.simulation.world import World
+from splitbrain.interfaces.recording import Recording
 from splitbrain.randomness.streams import Streams
 
 IGNORED_SERVER_OPTIONS: Final = frozenset({"backlog", "reuse_address", "reuse_port", "start_serving", "keep_alive"})

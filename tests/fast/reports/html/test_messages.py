@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.environments.simulation.recording import RecordedEvent
+from splitbrain.interfaces.recording import RecordedEvent
 from splitbrain.reports.html.messages import NetworkMessage, decode_messages, encode_messages, pair_messages
 
 # Columns: time in ns, node, kind, what, peer, size, number of the message, content.

@@ -8,7 +8,7 @@ import pytest
 from rich.console import Console
 
 from splitbrain.harness.cli import doctor, main
-from splitbrain.harness.environments.doctor import Diagnosis
+from splitbrain.interfaces.diagnosis import Diagnosis
 from splitbrain.reports.terminal.doctor import print_details, print_overview
 
 DOCKER = [

@@ -5,7 +5,7 @@ In that format, the phase "ph" of an event is "X" for a slice of time, and "s" a
 
 from itertools import pairwise
 
-from splitbrain.harness.environments.simulation.recording import RecordedEvent
+from splitbrain.interfaces.recording import RecordedEvent
 from splitbrain.reports.traces.full_trace import format_events, list_chrome_events
 
 # Columns: time in ns, node, kind, what, peer, size, number of the message, content.

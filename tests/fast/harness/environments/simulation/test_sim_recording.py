@@ -7,8 +7,8 @@ import pytest
 
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.environments.simulation.recording import RecordedEvent, Recording
 from splitbrain.history.op import Op
+from splitbrain.interfaces.recording import RecordedEvent, Recording
 from tests.support.little import ProgramSystem, ask, echo
 
 
