@@ -6,17 +6,17 @@ The anomalies are data: one TOML file for each product. Each has a run that show
 from __future__ import annotations
 
 from collections.abc import Sequence
+from importlib.resources import files
 from pathlib import Path
 from typing import Annotated, Final
 
 import msgspec
 
-from splitbrain import system_under_test
 from splitbrain.base.errors import UsageError, suggest_name
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
 from splitbrain.plan import Plan
 
-FOLDER: Final = Path(system_under_test.__file__).with_name("anomalies")
+FOLDER: Final = Path(str(files("splitbrain.system_under_test") / "anomalies"))
 ATTEMPTS: Final = 3
 """The most runs that try to show an anomaly."""
 CONTROLS: Final = 2

@@ -10,12 +10,12 @@ from __future__ import annotations
 
 import re
 import shlex
+from importlib.resources import files
 from pathlib import Path
 from typing import Final
 
 from splitbrain.base import registry
 from splitbrain.base.errors import UsageError
-from splitbrain.system_under_test import skeleton
 
 METADATA: Final = """[build-system]
 requires = ["setuptools>=77"]
@@ -74,7 +74,7 @@ def _quote(path: Path) -> str:
 
 def _render_skeleton(name: str, module: str) -> str:
     """The skeleton's source under another name."""
-    source = Path(skeleton.__file__).read_text(encoding="utf-8")
+    source = (files("splitbrain.system_under_test") / "skeleton.py").read_text(encoding="utf-8")
     source = re.sub(r"run (--system )?skeleton", f"run ./{module}.py", source)
     class_name = name.title().replace("-", "")
     return source.replace("Skeleton", class_name).replace("skeleton", name)
