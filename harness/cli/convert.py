@@ -60,7 +60,7 @@ def convert(source: Path, target: Path, names: Sequence[str] = ()) -> int:
 def _read(source: Path, names: Names) -> History:
     """Read a history. For a run folder of Jepsen, the test's settings go into the header."""
     from splitbrain.harness.judging.foreign_runs import apply_folder
-    from splitbrain.history.foreign.jepsen_folder import read_folder
+    from splitbrain.history.foreign import read_folder
 
     path = find_run_folder(source)
     if path is None:

@@ -17,8 +17,7 @@ from splitbrain.base.errors import UsageError
 from splitbrain.base.output import escape_line
 from splitbrain.harness.judging.suites import is_transactional
 from splitbrain.history import History
-from splitbrain.history.foreign.initial_value import list_first_values
-from splitbrain.history.foreign.jepsen_folder import LOG, RESULTS, Folder, read_folder
+from splitbrain.history.foreign import LOG, RESULTS, Folder, list_first_values, read_folder
 from splitbrain.history.op import encode_canonical
 from splitbrain.history.reader import find_run_folder
 from splitbrain.history.validate import quote_value

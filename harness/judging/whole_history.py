@@ -58,7 +58,7 @@ def judge_file(options: CheckOptions, budget: Budget) -> tuple[History, Result]:
 def _judge_foreign_folder(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
     """Judge the run folder of another tool by what its test asked for, unless the options say otherwise."""
     from splitbrain.harness.judging import foreign_runs
-    from splitbrain.history.foreign.jepsen_folder import read_folder
+    from splitbrain.history.foreign import read_folder
 
     folder = read_within(budget, path, read_folder, path)
     history = read_within(budget, options.path, load_history, options.path, options, folder.models)

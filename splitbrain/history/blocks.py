@@ -26,9 +26,9 @@ from splitbrain.base.deadline import checkpoint
 from splitbrain.base.errors import HistoryError
 from splitbrain.history.fields import HarmlessFields
 from splitbrain.history.files import LINE_BYTES_MAX, open_history
-from splitbrain.history.foreign.key_value import needs_translation
 from splitbrain.history.header import Header
 from splitbrain.history.infer_model import guess_model
+from splitbrain.history.key_value import needs_translation
 from splitbrain.history.normalize import TimeCheck, is_in_order
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.reader import (

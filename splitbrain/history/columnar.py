@@ -39,10 +39,10 @@ from splitbrain.base.memory import gc_paused, keep_pages
 from splitbrain.history.events import Events
 from splitbrain.history.fields import HarmlessFields
 from splitbrain.history.files import open_for_jumps
-from splitbrain.history.foreign.key_value import needs_translation
 from splitbrain.history.header import Header
 from splitbrain.history.history import History
 from splitbrain.history.infer_model import EVENTUAL_MODELS, guess_model
+from splitbrain.history.key_value import needs_translation
 from splitbrain.history.normalize import TimeCheck, is_in_order
 from splitbrain.history.op import NEMESIS, Op, OpType
 from splitbrain.history.operations import INFO, NEVER, Interner, Operations

@@ -238,9 +238,9 @@ def _read_long(path: Path, changes: Mapping[str, Any]) -> History | None:
         return None
     header, offset = header_and_offset
     history = read_columns(path, offset, override_header(path, header or Header(), changes))
-    if history is None or history.header.splitbrain:
+    if history is None or history.header.splitbrain or not history.fault_events:
         return history
-    from splitbrain.history.foreign.jepsen_nemesis import is_jepsens
+    from splitbrain.history.foreign import is_jepsens
 
     return None if is_jepsens(history.fault_events) else history
 
@@ -344,7 +344,7 @@ def _read_array(raw: bytes, names: Names) -> _ParsedFile:
 
 def _read_page(raw: bytes) -> _ParsedFile:
     """Parse the page that Porcupine draws."""
-    from splitbrain.history.foreign.porcupine import read_page
+    from splitbrain.history.foreign import read_page
 
     records, line = read_page(raw.decode("utf-8", errors="replace"))
     return replace(_read_objects(records, [line] * len(records), NO_NAMES), lines=())
@@ -373,7 +373,7 @@ def _read_objects(objects: Sequence[Any], lines: Sequence[int], names: Names) ->
     if names == NO_NAMES and has_plain_times and other_fields.accept_objects(records):
         notes = other_fields.notes
     else:
-        from splitbrain.history.foreign.records import RecordError, translate
+        from splitbrain.history.foreign import RecordError, translate
 
         try:
             translation = translate(records, names)
@@ -463,7 +463,7 @@ def _parse_header_line(line: int, text: bytes) -> Header | None:
 
 def _read_edn(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str]) -> _ParsedFile:
     """Parse Jepsen's history.edn: one vector of maps, or one map per line."""
-    from splitbrain.history.foreign.edn import EdnError, read_edn
+    from splitbrain.history.foreign import EdnError, read_edn
 
     text = raw.decode("utf-8", errors="replace")
 
@@ -512,10 +512,10 @@ def _find_lines(text: str, offsets: Iterable[int]) -> list[int]:
 
 def _read_text(path: Path, raw: bytes) -> _ParsedFile:
     """Parse Jepsen's history.txt or jepsen.log. Any other text is refused here."""
-    from splitbrain.history.foreign import jepsen_text
+    from splitbrain.history.foreign import TextError, is_log, is_table, read_text
 
     text = raw.decode("utf-8", errors="replace")
-    if not jepsen_text.is_table(text) and not jepsen_text.is_log(text):
+    if not is_table(text) and not is_log(text):
         start = raw.lstrip()
         raise _LineError(
             raw.count(b"\n", 0, len(raw) - len(start)) + 1,
@@ -523,8 +523,8 @@ def _read_text(path: Path, raw: bytes) -> _ParsedFile:
             " a JSON array of operations, or Jepsen's history.edn, history.txt or jepsen.log",
         )
     try:
-        parsed = jepsen_text.read_text(text)
-    except jepsen_text.TextError as error:
+        parsed = read_text(text)
+    except TextError as error:
         raise _LineError(error.line, error) from error
     if not parsed.events:
         last_line = text.rstrip().count("\n") + 1
@@ -596,7 +596,7 @@ def _interpret(
     if header.splitbrain:
         events = normalize.split_keys(events)
         return events, msgspec.structs.replace(header, model=header.model or guess_model(events).model)
-    from splitbrain.history.foreign.adapt import adapt
+    from splitbrain.history.foreign import adapt
 
     return adapt(events, header, preferred)
 

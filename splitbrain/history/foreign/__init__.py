@@ -11,10 +11,38 @@
     advice              what --names should say about a file that is refused for its fields
     answers             what the changes in such records answered
     porcupine           the operations in its page
-    key_value           the usual names and shapes of get, put, delete and cas
     maelstrom           broadcast and echo
     final_reads         finds the final reads where none is marked
     initial_value       finds the value at which registers seem to start
 
 `adapt` applies those that change events. The reader calls it for every file that we did not write ourselves.
+Code outside this package uses only the names below, and imports them when it meets such a file.
 """
+
+from splitbrain.history.foreign.adapters import adapt
+from splitbrain.history.foreign.edn import EdnError, read_edn
+from splitbrain.history.foreign.initial_value import list_first_values
+from splitbrain.history.foreign.jepsen_folder import LOG, RESULTS, Folder, read_folder
+from splitbrain.history.foreign.jepsen_nemesis import is_jepsens
+from splitbrain.history.foreign.jepsen_text import TextError, is_log, is_table, read_text
+from splitbrain.history.foreign.porcupine import read_page
+from splitbrain.history.foreign.records import RecordError, translate
+
+__all__ = [
+    "LOG",
+    "RESULTS",
+    "EdnError",
+    "Folder",
+    "RecordError",
+    "TextError",
+    "adapt",
+    "is_jepsens",
+    "is_log",
+    "is_table",
+    "list_first_values",
+    "read_edn",
+    "read_folder",
+    "read_page",
+    "read_text",
+    "translate",
+]

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from splitbrain.history import fields
 from splitbrain.history.fields import NOT_FOUND, OUTCOMES, Names, Record, join_words, quote_name
-from splitbrain.history.foreign.key_value import USUAL_FUNCTIONS
+from splitbrain.history.key_value import USUAL_FUNCTIONS
 from splitbrain.history.op import NEMESIS
 from splitbrain.history.validate import ASKS, MODELS
 

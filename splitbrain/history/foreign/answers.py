@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from splitbrain.history import fields
 from splitbrain.history.fields import NOT_FOUND, OUTCOMES, Names, Record, join_words, quote_name
-from splitbrain.history.foreign.key_value import USUAL_FUNCTIONS
+from splitbrain.history.key_value import USUAL_FUNCTIONS
 from splitbrain.history.validate import MalformedError, quote_value
 
 _CHANGES: Final = ("put", "append", "delete", "cas", "enqueue", "push")

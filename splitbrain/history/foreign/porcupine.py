@@ -16,7 +16,7 @@ import re
 from typing import Any, Final
 
 from splitbrain.history.fields import Record
-from splitbrain.history.foreign.key_value import USUAL_FUNCTIONS
+from splitbrain.history.key_value import USUAL_FUNCTIONS
 from splitbrain.history.validate import MalformedError, quote_value
 
 _DATA: Final = re.compile(r'\bdata\s*=\s*(?=\{\s*"Partitions"|\[\s*\{\s*"History")')

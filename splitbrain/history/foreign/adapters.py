@@ -8,14 +8,13 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from splitbrain.history import normalize
+from splitbrain.history import key_value, normalize
 from splitbrain.history.foreign import (
     final_reads,
     jepsen_kafka,
     jepsen_long_fork,
     jepsen_nemesis,
     jepsen_versions,
-    key_value,
     maelstrom,
 )
 from splitbrain.history.header import Header
