@@ -65,7 +65,7 @@ lint: develop ## ruff: rules and layout; import-linter: who may import whom
 	$(BIN)/ruff format --check .
 	$(BIN)/lint-imports --no-logo
 
-type: develop ## mypy --strict over the five packages
+type: develop ## mypy --strict over all packages
 	$(BIN)/mypy
 
 test-slow: develop ## tests with processes, sockets or many cases

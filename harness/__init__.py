@@ -1,4 +1,4 @@
-"""Running a test: plans, generators, the interpreter, histories, faults and the environments nodes run on.
+"""Runs tests: the commands, campaigns, the controller, environments, faults, clients, and the judging of a run.
 
-This package knows no product, no checker and no report; see ARCHITECTURE.md for who may import whom.
+It finds systems under test through the registry, and imports none. See ARCHITECTURE.md for the layers.
 """

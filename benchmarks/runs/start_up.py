@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
-FOLDERS = ("harness", "checkers", "reports", "workloads", "system_under_test")
+FOLDERS = ("splitbrain", "harness", "checkers", "reports", "workloads", "system_under_test")
 PYTEST = "pytest"
 """Stands for the start of pytest, which loads our plug-in into every session."""
 COMMANDS = (
@@ -61,7 +61,7 @@ class InnerImport(NamedTuple):
 
 
 def find_inner_imports() -> Iterator[InnerImport]:
-    """Yield the imports inside functions, in all five folders."""
+    """Yield the imports inside functions, in all source folders."""
     for path in sorted(path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py")):
         statements = set()
         for function in ast.walk(ast.parse(path.read_text())):

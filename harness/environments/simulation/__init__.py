@@ -13,5 +13,5 @@
 - `disk`, `file`, `disk_failures`: a disk that loses unsynced data, and its other failures
 - `guard`, `refusals`: keep real time, randomness and files away from simulated servers
 - `spinning`: ends a run whose server never awaits
-- `trace`, `recording`, `compare`: a digest of all events, the list of them, and the first difference between runs
+- `trace`, `compare`: a digest of all events, and the first difference between runs
 """

@@ -49,7 +49,7 @@ def test_every_dependency_has_its_reason(heading: str, declared: set[str]) -> No
 
 
 def find_imported_modules() -> set[str]:
-    """Return the top-level modules that the five packages import anywhere."""
+    """Return the top-level modules that our packages import anywhere."""
     paths: list[Path] = []
     for package in PACKAGES:
         paths += (ROOT / package).rglob("*.py")

@@ -24,17 +24,20 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.mark.parametrize(
     ("module", "imported", "contract"),
     [
-        ("splitbrain/history/op.py", "splitbrain.harness.cli", "Imports go down"),
+        ("history/op.py", "splitbrain.harness.cli", "Imports go down"),
         ("reports/text.py", "splitbrain.workloads.register", "Imports go down"),
-        ("checkers/core/compose.py", "splitbrain.harness.faults", "Checkers know histories"),
+        ("harness/clients/http.py", "splitbrain.harness.products.tls", "Inside the harness"),
+        ("harness/environments/linux/host.py", "docker", "Environments without containers"),
+        ("history/reader.py", "splitbrain.history.foreign.edn", "The readers of other"),
+        ("checkers/core/compose.py", "splitbrain.generator", "Checkers know histories"),
         ("system_under_test/etcd.py", "splitbrain.checkers.core.compose", "A system under test"),
         ("harness/judging/judge.py", "splitbrain.reports.text", "The judge decides"),
         ("reports/text.py", "splitbrain.checkers.sessions", "Reports show verdicts"),
         ("checkers/certificates/sessions.py", "splitbrain.checkers.sessions.arrange", "A verifier"),
         ("checkers/certificates/sessions.py", "numpy", "A verifier"),
-        ("splitbrain/history/op.py", "redis", "Only the systems under test"),
+        ("history/op.py", "redis", "Only the systems under test"),
         ("reports/text.py", "harness.runs", "Modules are imported as"),
-        ("splitbrain/history/op.py", "splitbrain.history.reader", "Imports form no cycle"),
+        ("history/op.py", "splitbrain.history.reader", "Imports form no cycle"),
     ],
 )
 def test_a_forbidden_import_is_caught_even_in_a_function(copy: Path, module: str, imported: str, contract: str) -> None:
@@ -49,3 +52,37 @@ def test_a_forbidden_import_is_caught_even_in_a_function(copy: Path, module: str
         path.write_text(original, encoding="utf-8")
     assert done.returncode == 1
     assert any(line.startswith(contract) and "BROKEN" in line for line in done.stdout.splitlines()), done.stdout
+
+
+USE_CHECKERS = """
+import sys
+from importlib.metadata import entry_points
+from pathlib import Path
+
+from splitbrain import Budget, Linearizability
+from splitbrain.history.reader import read_history
+
+for point in (*entry_points(group="splitbrain.checkers"), *entry_points(group="splitbrain.models")):
+    if point.module.startswith("splitbrain.checkers"):
+        point.load()
+history = read_history(Path("history.jsonl"))
+checker = Linearizability()
+verdict = checker.check(history, Budget(60))
+checker.verify(history, verdict)
+print(verdict.answer, [name for name in sys.modules if name.startswith("splitbrain.harness")])
+"""
+
+
+def test_using_the_checkers_loads_nothing_of_the_harness(tmp_path: Path) -> None:
+    """import-linter does not see what is loaded by name, such as entry points."""
+    (tmp_path / "history.jsonl").write_text(
+        '{"process": 0, "type": "invoke", "f": "write", "value": 1}\n'
+        '{"process": 0, "type": "ok", "f": "write", "value": 1}\n'
+        '{"process": "nemesis", "type": "info", "f": "kill", "value": ["n1"]}\n'
+        '{"process": 0, "type": "invoke", "f": "read", "value": null}\n'
+        '{"process": 0, "type": "ok", "f": "read", "value": 2}\n'
+    )
+    done = subprocess.run(
+        [sys.executable, "-c", USE_CHECKERS], cwd=tmp_path, capture_output=True, text=True, timeout=300
+    )
+    assert done.stdout == "invalid []\n", done.stderr

@@ -56,7 +56,7 @@ def members(wheel: Path) -> set[str]:
 def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A copy of what the archives are built from."""
     copy = tmp_path_factory.mktemp("source")
-    for package in ("splitbrain", *sorted(PACKAGES[1:])):
+    for package in PACKAGES:
         shutil.copytree(ROOT / package, copy / package, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
     for name in ("pyproject.toml", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, copy / name)
@@ -75,8 +75,8 @@ def sdist(source: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def source_files() -> set[str]:
     files = (path for package in PACKAGES for path in (ROOT / package).rglob("*") if path.is_file())
-    inside = {f"splitbrain/{path.relative_to(ROOT)}" for path in files if "__pycache__" not in path.parts}
-    return inside | {"splitbrain/__init__.py", "splitbrain/__main__.py", "splitbrain/py.typed"}
+    names = (str(path.relative_to(ROOT)) for path in files if "__pycache__" not in path.parts)
+    return {f"splitbrain/{name.removeprefix('splitbrain/')}" for name in names}
 
 
 def test_the_wheel_installs_one_package_and_nothing_else(wheel: Path) -> None:
@@ -96,7 +96,7 @@ def source_without_links(source: Path, tmp_path_factory: pytest.TempPathFactory)
     """What a ZIP or `git clone -c core.symlinks=false` gives: each link is a text file that holds its target."""
     copy = tmp_path_factory.mktemp("without-links") / "source"
     shutil.copytree(source, copy, symlinks=True, ignore=shutil.ignore_patterns("build", "*.egg-info"))
-    for package in PACKAGES:
+    for package in set(PACKAGES) - {"splitbrain"}:
         link = copy / "splitbrain" / package
         link.unlink()
         link.write_text(f"../{package}")
@@ -113,8 +113,8 @@ def test_sources_without_links_can_be_installed_for_editing(source_without_links
         archive.extractall(tmp_path / "site")
     program = (
         "import site, sys; site.addsitedir(sys.argv[1]);"
-        "from splitbrain.base import errors;"
-        "assert errors.__file__.startswith(sys.argv[2]), errors.__file__"
+        "from splitbrain import base, harness;"
+        "assert all(package.__file__.startswith(sys.argv[2]) for package in (base, harness)), (base, harness)"
     )
     run_python("-I", "-S", "-c", program, tmp_path / "site", source_without_links, cwd=tmp_path)
 
