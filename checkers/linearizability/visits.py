@@ -15,7 +15,7 @@ a value too early, and notices thousands of configurations later.
 The search reaches each limit with many sets of placed steps. So the needs of a limit are computed once, as bits of the
 steps that are open there, and each check counts a few bits.
 
-Cost: the needs of a limit take O(HORIZON + states + open steps) to collect. A check counts bits twice for each need.
+Cost: the needs of a limit take O(HORIZON + open steps) to collect. A check counts bits twice for each need.
 
 Limits: only for objects whose actions each need one state, or any, and lead to one (`Steps.moves`).
 """
@@ -23,6 +23,7 @@ Limits: only for objects whose actions each need one state, or any, and lead to 
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import defaultdict
 from typing import Final
 
 from splitbrain.checkers.linearizability.limits import Indeterminate, Limits
@@ -48,7 +49,6 @@ class Visits:
 
     Attributes:
         begins, ends, sees: of each action, the state in which it begins a stay, ends one, or that it sees; -1 for none.
-        states: the number of states, plus a spare slot that absorbs the index -1.
     """
 
     def __init__(self, steps: Steps, at: Limits, indeterminate: Indeterminate) -> None:
@@ -65,7 +65,6 @@ class Visits:
             self.begins.append(leaves if changes_state else -1)
             self.ends.append(needs if changes_state else -1)
             self.sees.append(needs if observes else -1)
-        self.states = max([steps.initial, *self.begins, *self.ends, *self.sees]) + 2
         # The invocation of each indeterminate step, in order, and the state in which it begins a stay.
         late = []
         for (_, kind, _), moments in zip(indeterminate.actions, indeterminate.moments, strict=True):
@@ -73,7 +72,7 @@ class Visits:
         late.sort()
         self._moments = [moment for moment, _ in late]
         self._begun = [state for _, state in late]
-        self._used: dict[int, list[int]] = {}
+        self._used: dict[int, dict[int, int]] = {}
         self._needs: dict[int, tuple[int, Needs]] = {}
 
     def lacking(self, number: int, state: int, mask: int, used: int, until: int) -> bool:
@@ -111,12 +110,12 @@ class Visits:
         ends = self.ends
         sees = self.sees
         opened = at.limits[number]
-        # Each of these lists has one item for each state.
-        begun = [0] * self.states  # stays begun by steps that come later
-        ended = [0] * self.states  # stays ended by steps that come later
-        bits = [0] * self.states  # of open steps that end a stay
-        past: list[list[tuple[int, int, int]]] = [[] for _ in begun]  # (limit, ended, bits) at each end
-        least: list[dict[int, int]] = [{} for _ in begun]  # bits → the smallest surplus of later begins
+        # These are by state. A register may have thousands of states, of which the horizon meets a few.
+        begun: dict[int, int] = defaultdict(int)  # stays begun by steps that come later
+        ended: dict[int, int] = defaultdict(int)  # stays ended by steps that come later
+        bits: dict[int, int] = defaultdict(int)  # of open steps that end a stay
+        past: dict[int, list[tuple[int, int, int]]] = defaultdict(list)  # (limit, ended, bits) at each end
+        least: dict[int, dict[int, int]] = defaultdict(dict)  # bits → the smallest surplus of later begins
         cursor = at.arrived[number]
         next_late = bisect_left(self._moments, opened)
         # Invariant: `begun` counts the later steps that were invoked before this limit; `ended` and `bits` cover the
@@ -151,31 +150,26 @@ class Visits:
                     if before:
                         _, gone, open_then = past[state][before - 1]
                     _tighten(least[state], open_then, begun[state] - gone - 1)
-        beginning = self._count_begins(number)
-        scarce: Needs = []
-        for state, bounds in enumerate(least):
-            if bounds:
-                entering, invoked = beginning[state]
-                scarce.append((state, entering, invoked, _strictest(bounds)))
-        return scarce
+        entering, invoked = self._count_begins(number)
+        return [(state, entering[state], invoked[state], _strictest(needs)) for state, needs in least.items() if needs]
 
-    def _count_begins(self, number: int) -> list[tuple[int, int]]:
+    def _count_begins(self, number: int) -> tuple[dict[int, int], dict[int, int]]:
         """Find what begins a stay in each state: the open steps, as bits, and the number of indeterminate ones."""
-        opened = [0] * self.states
-        invoked = [0] * self.states
+        opened: dict[int, int] = defaultdict(int)
+        invoked: dict[int, int] = defaultdict(int)
         for _, bit, kind, _ in self.at.movers[number]:
             opened[self.begins[kind]] |= bit
         for (_, kind, _), moments in zip(self.indeterminate.actions, self.indeterminate.moments, strict=True):
             invoked[self.begins[kind]] += bisect_left(moments, self.at.limits[number])
-        return list(zip(opened, invoked, strict=True))
+        return opened, invoked
 
-    def _used_by_state(self, used: int) -> list[int]:
+    def _used_by_state(self, used: int) -> dict[int, int]:
         """How many of the indeterminate steps that are used led to each state."""
         known = self._used.get(used)
         if known is None:
             if len(self._used) > REMEMBERED:
                 self._used.clear()
-            known = [0] * self.states
+            known = defaultdict(int)
             self._used[used] = known
             for shift, kind, _ in self.indeterminate.actions:
                 known[self.begins[kind]] += used >> shift & Indeterminate.ONES
