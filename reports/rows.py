@@ -44,9 +44,9 @@ def find_rows(operations: Operations, indices: Iterable[int]) -> list[int]:
 
 def read_status(operations: Operations, row: int) -> str:
     """Return "ok", "fail", "info", or "running" if the operation never completed."""
-    if operations.completion[row] < 0:
+    if operations.completion.item(row) < 0:
         return "running"
-    return {OK: "ok", FAIL: "fail"}.get(int(operations.status[row]), "info")
+    return {OK: "ok", FAIL: "fail"}.get(operations.status.item(row), "info")
 
 
 def list_dependencies(anomaly: Anomaly | None) -> list[CertifiedDependency]:

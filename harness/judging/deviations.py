@@ -18,8 +18,8 @@ several things went wrong, which includes stale reads that are allowed.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import msgspec
@@ -39,14 +39,15 @@ from splitbrain.verdicts.verdict import Verdict
 OPERATIONS_MAX: Final = 20_000
 TRIAL_S: Final = 1.0
 """The time for one check of one key."""
+NEARBY: Final = 30
+"""A deviation is first tried on so many operations before the culprit, and as many after it."""
 NEIGHBOURS_MAX: Final = 5
 """The most reads of other nodes that are checked for being wrong too."""
 OVERWRITES: Final = ("write", "put")
 INSERTIONS: Final = ("add", "append")
 
 
-@dataclass(frozen=True)
-class _Call:
+class _Call(msgspec.Struct, frozen=True):
     """An operation. `answer` is None if it is indeterminate."""
 
     request: Op
@@ -83,15 +84,20 @@ class _Call:
 
     @property
     def seen(self) -> Any:
-        """The value that a read or a cas found."""
-        assert self.answer is not None
+        """The value that a read or a cas found. An indeterminate cas took effect only if it found what it expected."""
+        if self.answer is None:
+            return self.request.value[0] if self.request.f == "cas" else None
         if self.request.f != "cas":
             return self.answer.value
         return self.request.value[0] if self.is_ok else self.answer.value[-1]
 
 
-def find_deviations(history: History, key: Any) -> list[Deviation]:
-    """Return the single deviations that explain all that went wrong on a key, the likeliest first."""
+def find_deviations(history: History, key: Any, verdicts: Sequence[Verdict] = ()) -> list[Deviation]:
+    """Return the single deviations that explain all that went wrong on a key, the likeliest first.
+
+    Args:
+        verdicts: Those of this history, which may save checking the whole key again.
+    """
     header = history.header
     if header.order or suites.is_transactional(header.model):
         return []
@@ -100,12 +106,16 @@ def find_deviations(history: History, key: Any) -> list[Deviation]:
         checker = suites.suite_of(header, {call.request.f for call in calls})[0]
     except PlanError:  # the model is not installed here
         return []
-    culprit, witnesses = _find_anomaly(history, checker, calls)
+    culprit, witnesses = _recall_anomaly(history, checker, calls, verdicts) or _find_anomaly(history, checker, calls)
     if culprit is None:
         return []
     source, missed = _find_missed(calls, culprit, header.initial)
+    nearby = _select_nearby(calls, culprit, [*filter(None, [source]), *missed[-1:]])
 
     def explains(changed: Sequence[_Call]) -> bool:
+        # Most trials fail near the culprit. To refute one on the whole key, a search tries every order before it.
+        if nearby and _check(history, checker, _cut_out(changed, nearby))[0].answer == "invalid":
+            return False
         return _check(history, checker, changed)[0].answer == "valid"
 
     loss = Deviation(
@@ -138,6 +148,30 @@ def find_deviations(history: History, key: Any) -> list[Deviation]:
     return [*stale, *lost, *repeated]
 
 
+def _select_nearby(calls: Sequence[_Call], culprit: _Call, involved: Sequence[_Call]) -> set[int]:
+    """Return the indexes of `involved` and of the operations around the culprit; none except on a long register."""
+    functions = {call.request.f for call in calls}
+    if len(calls) <= 2 * NEARBY or not functions <= {"read", "get", "cas", *OVERWRITES}:
+        return set()
+    position = bisect_left(calls, culprit.index, key=lambda call: call.index)
+    return {call.index for call in (*involved, *calls[max(0, position - NEARBY) : position + NEARBY])}
+
+
+def _cut_out(calls: Sequence[_Call], indexes: Collection[int]) -> list[_Call]:
+    """Return a part of a register's operations, chosen among `indexes`, that is valid if all of them together are.
+
+    A legal order stays legal without a change, if all that may have seen its value is left out too.
+    """
+    possible = [call for call in calls if call.answer is None or call.answer.type == "ok"]
+    part = [call for call in possible if call.request.index in indexes]
+    left_out = [call for call in possible if call.request.index not in indexes]
+    while left_out:
+        values = {Interner.token(call.written) for call in left_out if call.request.f not in ("read", "get")}
+        left_out = [call for call in part if call.request.f not in OVERWRITES and Interner.token(call.seen) in values]
+        part = [call for call in part if call not in left_out]
+    return part
+
+
 def _is_another_node_wrong(history: History, checker: Checker, culprit: _Call) -> bool:
     """Whether the first wrong answer about another key came from another node while the culprit ran."""
     operations = history.operations
@@ -159,14 +193,11 @@ def _read_key(history: History, key: Any) -> list[_Call]:
     return _read_rows(history, rows.tolist()) if len(rows) <= OPERATIONS_MAX else []
 
 
-def _read_rows(history: History, rows: Sequence[int]) -> list[_Call]:
+def _read_rows(history: History, rows: list[int]) -> list[_Call]:
     operations = history.operations
-    calls = []
-    for row in rows:
-        response = int(operations.response[row])
-        answer = None if response == NEVER else history.events[response]
-        calls.append(_Call(history.events[int(operations.invoke[row])], answer))
-    return calls
+    events = history.events
+    spans = zip(operations.invoke[rows].tolist(), operations.response[rows].tolist(), strict=True)
+    return [_Call(events[invoke], None if response == NEVER else events[response]) for invoke, response in spans]
 
 
 def _check(history: History, checker: Checker, calls: Sequence[_Call]) -> tuple[Verdict, list[int]]:
@@ -183,6 +214,24 @@ def _check(history: History, checker: Checker, calls: Sequence[_Call]) -> tuple[
     numbered = [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)]
     verdict = run_checker(History(history.header, numbered), checker, Budget(TRIAL_S))
     return verdict, [op.index for op in events]
+
+
+def _recall_anomaly(
+    history: History, checker: Checker, calls: Sequence[_Call], verdicts: Sequence[Verdict]
+) -> tuple[_Call, list[_Call]] | None:
+    """Like `_find_anomaly`, from the checker's verdict; None unless a check of the nearby operations confirms it."""
+    calls_by_index = {call.index: call for call in calls}
+    known = [anomaly for verdict in verdicts if verdict.checker == checker.info.name for anomaly in verdict.anomalies]
+    on_key = [anomaly for anomaly in known if calls_by_index.keys() >= {anomaly.culprit, *anomaly.ops}]
+    if len(on_key) != 1:
+        return None
+    [anomaly] = on_key
+    culprit = calls_by_index[anomaly.culprit or 0]
+    witnesses = [calls_by_index[index] for index in anomaly.ops] or [culprit]
+    nearby = _select_nearby(calls, culprit, witnesses)
+    if nearby and _find_anomaly(history, checker, _cut_out(calls, nearby))[0] is culprit:
+        return culprit, witnesses
+    return None
 
 
 def _find_anomaly(history: History, checker: Checker, calls: Sequence[_Call]) -> tuple[_Call | None, list[_Call]]:
@@ -251,7 +300,7 @@ def _undo(calls: Sequence[_Call], source: _Call | None, missed: Sequence[_Call],
         if call is source or call.end < since or call.index >= culprit.index:
             kept.append(call)
         elif not call.is_read and call.index not in undone:
-            kept.append(replace(call, answer=None))
+            kept.append(_Call(call.request, None))
     return kept
 
 

@@ -73,13 +73,13 @@ def build_run_story(run: Run, result: Result) -> Story:
     return build_story(complete_result(result, sources.history), sources)
 
 
-def _with_deviations(sources: StorySources) -> StorySources:
+def _with_deviations(sources: StorySources, result: Result) -> StorySources:
     """Let the story ask the checkers for the smallest explanation."""
     from splitbrain.harness.judging.deviations import find_deviations
 
     if sources.history is None:
         return sources
-    return replace(sources, find_deviations=partial(find_deviations, sources.history))
+    return replace(sources, find_deviations=partial(find_deviations, sources.history, verdicts=result.verdicts))
 
 
 def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
@@ -118,7 +118,7 @@ def load_stored(run: Run, result: Result, system: System | None = None) -> RunCo
 
     system = system or find_system(str(result.plan.get("system", "")))
     contents = read_run_contents(run, result, system.events)
-    return contents._replace(sources=_with_deviations(contents.sources))
+    return contents._replace(sources=_with_deviations(contents.sources, result))
 
 
 def build_story_within(limit_s: float | None, result: Result, history: History | None) -> Story:
@@ -132,7 +132,7 @@ def build_story_within(limit_s: float | None, result: Result, history: History |
 
     try:
         with deadline_after(limit_s):
-            return build_story(result, _with_deviations(StorySources(history)))
+            return build_story(result, _with_deviations(StorySources(history), result))
     except TimeIsUp:
         return build_story(result, StorySources())
 

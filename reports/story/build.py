@@ -22,6 +22,7 @@ from typing import Final
 from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
+from splitbrain.base.memory import gc_paused
 from splitbrain.base.words import format_number
 from splitbrain.history import History
 from splitbrain.history.servers import KILLED_TO_LIFT, Overrun
@@ -83,6 +84,7 @@ class StorySources:
     find_deviations: FindDeviations = lambda _key: ()
 
 
+@gc_paused()
 def build_story(result: Result, sources: StorySources) -> Story:
     """Explain what broke in a run and why. If nothing broke, say what was tested.
 

@@ -7,8 +7,9 @@ p5 reads k8 from n4: nothing there.
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
+
+import msgspec
 
 from splitbrain.base.words import join_words
 from splitbrain.history import Operations
@@ -49,8 +50,7 @@ _CHANGE_PHRASES: Final = {  # what the client does, and where
 }
 
 
-@dataclass(frozen=True)
-class ClientCall:
+class ClientCall(msgspec.Struct, frozen=True):
     """One client operation, with its invocation and its completion in one record.
 
     Attributes:
@@ -100,23 +100,23 @@ class ClientCall:
 
 def read_call(operations: Operations, row: int) -> ClientCall:
     """Gather one row of the history's columns into a record."""
-    node = operations.names[operations.node[row]]
-    response = int(operations.response[row])
-    version = (int(operations.generation[row]), int(operations.log_index[row]))
+    node = operations.names[operations.node.item(row)]
+    response = operations.response.item(row)
+    version = (operations.generation.item(row), operations.log_index.item(row))
     return ClientCall(
         row=row,
-        index=int(operations.invoke[row]),
-        end=_none_if_negative(int(operations.completion[row])),
+        index=operations.invoke.item(row),
+        end=_none_if_negative(operations.completion.item(row)),
         response=response,
-        process=operations.names[operations.process[row]],
-        f=operations.fs[operations.f[row]],
-        key=operations.keys[operations.key[row]],
-        argument=operations.values[operations.argument[row]],
-        result=operations.values[operations.result[row]],
+        process=operations.names[operations.process.item(row)],
+        f=operations.fs[operations.f.item(row)],
+        key=operations.keys[operations.key.item(row)],
+        argument=operations.values[operations.argument.item(row)],
+        result=operations.values[operations.result.item(row)],
         status=read_status(operations, row),
         node="" if node is None else sanitize(str(node), LABEL_LIMIT),
-        start_ns=_none_if_negative(int(operations.invoke_ns[row])),
-        stop_ns=None if response == NEVER else _none_if_negative(int(operations.response_ns[row])),
+        start_ns=_none_if_negative(operations.invoke_ns.item(row)),
+        stop_ns=None if response == NEVER else _none_if_negative(operations.response_ns.item(row)),
         version=version if min(version) >= 0 else None,
     )
 

@@ -15,6 +15,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
+import numpy as np
+
 from splitbrain.base.deadline import with_checkpoints
 from splitbrain.history import Operations
 from splitbrain.history.functions import WRITES
@@ -65,7 +67,15 @@ def _find_source(operations: Operations, read: ClientCall) -> ClientCall | None:
     """Return the operation that wrote what a read of a register returned, if only one can have."""
     if read.f not in ("read", "get") or read.result is None:
         return None
-    calls = next(read_calls_by_key(operations, [read.key]), [])
+    rows = np.flatnonzero(operations.key == operations.key[read.row])
+    if len(rows) > ROWS_MAX:
+        return None
+    arguments = [operations.values[code] for code in operations.argument[rows].tolist()]
+    calls = [
+        read_call(operations, row)
+        for row, argument in zip(rows.tolist(), arguments, strict=True)
+        if argument == read.result or (isinstance(argument, list | tuple) and read.result in argument)
+    ]
     changes = [call for call in calls if call.f in ("write", "put", "cas") and call.status != "fail"]
     sources = [call for call in changes if written_value(call) == read.result and call.index < read.response]
     return sources[0] if len(sources) == 1 else None

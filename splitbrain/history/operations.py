@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import count
+from types import NoneType
 from typing import Any, Final
 
 import numpy as np
@@ -39,6 +41,15 @@ class Interner:
             self._codes[token] = code
             self.values.append(value)
         return code
+
+    def codes(self, values: Sequence[Any]) -> Iterable[int]:
+        """Return the code of each value. This is several times as fast as `code` if the values are their own tokens."""
+        if not set(map(type, values)) <= {str, int, NoneType}:
+            return map(self.code, values)
+        new = [value for value in dict.fromkeys(values) if value not in self._codes]
+        self._codes.update(zip(new, count(len(self.values))))
+        self.values += new
+        return map(self._codes.__getitem__, values)
 
     @staticmethod
     def token(value: Any) -> Any:
@@ -136,13 +147,13 @@ def pair(events: Sequence[Op]) -> Operations:
         response=column((end.index if end.type in ("ok", "fail") else NEVER for end in ends), np.int64),
         completion=column((-1 if end.type == "invoke" else end.index for end in ends), np.int64),
         status=column((_STATUS_BY_TYPE[end.type] for end in ends), np.uint8),
-        process=column((names.code(call.process) for call in calls), np.int32),
-        session=column((names.code(find_session(call)) for call in calls), np.int32),
-        node=column((names.code(end.node) for end in ends), np.int32),
-        f=column((fs.code(call.f) for call in calls), np.int16),
-        key=column((keys.code(call.key) for call in calls), np.int32),
-        argument=column((values.code(call.value) for call in calls), np.int32),
-        result=column((values.code(end.value) for end in ends), np.int32),
+        process=column(names.codes([call.process for call in calls]), np.int32),
+        session=column(names.codes([find_session(call) for call in calls]), np.int32),
+        node=column(names.codes([end.node for end in ends]), np.int32),
+        f=column(fs.codes([call.f for call in calls]), np.int16),
+        key=column(keys.codes([call.key for call in calls]), np.int32),
+        argument=column(values.codes([call.value for call in calls]), np.int32),
+        result=column(values.codes([end.value for end in ends]), np.int32),
         generation=column((end.version[0] if end.version else -1 for end in ends), np.int64),
         log_index=column((end.version[1] if end.version else -1 for end in ends), np.int64),
         invoke_ns=column((-1 if call.time is None else call.time for call in calls), np.int64),
@@ -152,7 +163,7 @@ def pair(events: Sequence[Op]) -> Operations:
         values=values.values,
         names=names.values,
         events=events,
-        error=column((errors.code(end.error) for end in ends), np.int32),
+        error=column(errors.codes([end.error for end in ends]), np.int32),
         errors=errors.values,
     )
 

@@ -8,11 +8,13 @@ from msgspec.structs import replace
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.harness.judging import deviations
 from splitbrain.harness.judging.deviations import find_deviations
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.publishing.stories import build_story_within
 from splitbrain.history import Header, History
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
+from tests.support.oracle.faulty_register import register_events
 
 NODES = ("n1", "n2", "n3")
 
@@ -205,3 +207,37 @@ def test_the_first_deviation_is_the_cause(cause, seed):
         store.read("x", node)
     store.work(draw.randint(0, 9), seed + 2)
     assert find_deviations(store.finish(), "x")[0].form == cause
+
+
+def test_trying_deviations_nearby_first_changes_no_explanation(monkeypatch):
+    explained = 0
+    for seed in range(150):
+        history = History(Header(model="cas-register"), register_events(seed))
+        verdict = Linearizability().check(history, Budget(60))
+        for anomaly in verdict.anomalies:
+            monkeypatch.setattr(deviations, "NEARBY", len(history.events))
+            expected = find_deviations(history, anomaly.key)
+            monkeypatch.setattr(deviations, "NEARBY", 2)
+            assert find_deviations(history, anomaly.key, [verdict]) == expected, seed
+            explained += bool(expected)
+    assert explained >= 5
+
+
+def test_a_long_key_is_not_checked_again_for_deviations_that_fail_nearby(monkeypatch):
+    store = Store()
+    for _ in range(300):
+        store.write("x")
+    store.read("x", copy={"x": 299})
+    store.read("x")
+    history = History(Header(model="register"), [replace(op, index=index) for index, op in enumerate(store.events)])
+    result = judge(history, [Linearizability()], Budget(60))
+    lengths = []
+    run_checker = deviations.run_checker
+
+    def record_length(part, *arguments):
+        lengths.append(len(part.operations))
+        return run_checker(part, *arguments)
+
+    monkeypatch.setattr(deviations, "run_checker", record_length)
+    build_story_within(None, result, history)
+    assert max(lengths) < 100
