@@ -48,18 +48,12 @@ INSERTIONS: Final = ("add", "append")
 
 
 class _Call(msgspec.Struct, frozen=True):
-    """An operation. `answer` is None if it is indeterminate."""
+    """An operation. `index` and `end` number its events. If it is indeterminate, it has no answer and never ends."""
 
+    index: int
     request: Op
-    answer: Op | None
-
-    @property
-    def index(self) -> int:
-        return self.request.index
-
-    @property
-    def end(self) -> int:
-        return NEVER if self.answer is None else self.answer.index
+    end: int = NEVER
+    answer: Op | None = None
 
     @property
     def node(self) -> str:
@@ -128,7 +122,7 @@ def find_deviations(history: History, key: Any, verdicts: Sequence[Verdict] = ()
     repeated = []
     if source is not None and missed and source.request.f in OVERWRITES:
         is_renewed = _has_new_version(calls, culprit, source, missed)
-        if is_renewed is not False and explains([*calls, _Call(source.request, None)]):
+        if is_renewed is not False and explains([*calls, _Call(source.index, source.request)]):
             repeated = [loss._replace(form="repeated write")]
             if is_renewed:
                 return repeated
@@ -139,7 +133,7 @@ def find_deviations(history: History, key: Any, verdicts: Sequence[Verdict] = ()
 
     stale = []
     since = missed[0].index if missed else witnesses[0].index
-    serving_nodes = {call.node for call in calls if call.is_ok and call.index >= since} - {""}
+    serving_nodes = {call.node for call in calls if call.index >= since and call.is_ok} - {""}
     for node in sorted({call.node for call in witnesses if call.is_read} - {""}):
         if serving_nodes - {node} and explains([call for call in calls if not call.is_read or call.node != node]):
             stale.append(loss._replace(form="stale node", node=node))
@@ -163,8 +157,8 @@ def _cut_out(calls: Sequence[_Call], indexes: Collection[int]) -> list[_Call]:
     A legal order stays legal without a change, if all that may have seen its value is left out too.
     """
     possible = [call for call in calls if call.answer is None or call.answer.type == "ok"]
-    part = [call for call in possible if call.request.index in indexes]
-    left_out = [call for call in possible if call.request.index not in indexes]
+    part = [call for call in possible if call.index in indexes]
+    left_out = [call for call in possible if call.index not in indexes]
     while left_out:
         values = {Interner.token(call.written) for call in left_out if call.request.f not in ("read", "get")}
         left_out = [call for call in part if call.request.f not in OVERWRITES and Interner.token(call.seen) in values]
@@ -197,7 +191,7 @@ def _read_rows(history: History, rows: list[int]) -> list[_Call]:
     operations = history.operations
     events = history.events
     spans = zip(operations.invoke[rows].tolist(), operations.response[rows].tolist(), strict=True)
-    return [_Call(events[invoke], None if response == NEVER else events[response]) for invoke, response in spans]
+    return [_Call(index, events[index], end, None if end == NEVER else events[end]) for index, end in spans]
 
 
 def _check(history: History, checker: Checker, calls: Sequence[_Call]) -> tuple[Verdict, list[int]]:
@@ -270,7 +264,8 @@ def _find_missed(calls: Sequence[_Call], culprit: _Call, initial: Any) -> tuple[
         return None, []
     [source] = sources
     # An indeterminate change had taken effect when a read first showed it.
-    sightings = [call.end for call in calls if call.is_ok and call.is_read and encode_canonical(call.seen) == seen]
+    answered = [call for call in calls if source.index < call.end < source.end and call.is_ok]
+    sightings = [call.end for call in answered if call.is_read and encode_canonical(call.seen) == seen]
     written_by = min([source.end, *sightings])
     return source, [call for call in finished if call.index > written_by]
 
@@ -300,7 +295,7 @@ def _undo(calls: Sequence[_Call], source: _Call | None, missed: Sequence[_Call],
         if call is source or call.end < since or call.index >= culprit.index:
             kept.append(call)
         elif not call.is_read and call.index not in undone:
-            kept.append(_Call(call.request, None))
+            kept.append(_Call(call.index, call.request))
     return kept
 
 

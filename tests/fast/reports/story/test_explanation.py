@@ -211,7 +211,7 @@ def test_the_first_deviation_is_the_cause(cause, seed):
 
 def test_trying_deviations_nearby_first_changes_no_explanation(monkeypatch):
     explained = 0
-    for seed in range(150):
+    for seed in range(400):
         history = History(Header(model="cas-register"), register_events(seed))
         verdict = Linearizability().check(history, Budget(60))
         for anomaly in verdict.anomalies:
