@@ -13,9 +13,9 @@ import msgspec
 from splitbrain.base import registry, system_files
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.campaigns.options import add_campaign_options
+from splitbrain.harness.clients.programs import CHECK_CLIENT, CLIENT
 from splitbrain.harness.faults import targets
 from splitbrain.harness.faults.shapes import SHAPES
-from splitbrain.harness.products.client_programs import CHECK_CLIENT, CLIENT
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.runs.default_faults import names_faults
 from splitbrain.harness.runs.repeat_command import format_value
@@ -29,7 +29,7 @@ from splitbrain.plan import Plan
 from splitbrain.plan.flags import THRESHOLDS, format_flag
 
 if TYPE_CHECKING:
-    from splitbrain.harness.archive.pruning import Retention
+    from splitbrain.archive.pruning import Retention
 
 USAGE: Final = "splitbrain run [SYSTEM | FILE.py | PLAN.toml] [OPTIONS]"
 EXAMPLES: Final = """examples:
@@ -204,7 +204,7 @@ def _add_runs(parser: Parser) -> None:
 
 
 def _parse_limit(text: str) -> Retention:
-    from splitbrain.harness.archive.pruning import parse_limit  # only --keep pays for importing the archive
+    from splitbrain.archive.pruning import parse_limit  # only --keep pays for importing the archive
 
     return parse_limit(text)
 

@@ -13,19 +13,19 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from splitbrain.archive.store import Run
 from splitbrain.base import commands, plugin_files
 from splitbrain.base.errors import InfrastructureError, StoreError
 from splitbrain.base.output import warn
 from splitbrain.checkers import sessions
 from splitbrain.checkers.core.compose import check_here
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.archive.store import Run
-from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.judging import suites
 from splitbrain.harness.runs.repeat_command import add_folder
 from splitbrain.history import History
 from splitbrain.history.files import digest_of
 from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.recording import Recording
 from splitbrain.interfaces.system import System
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.html.messages import FILE, decode_messages, encode_messages, pair_messages

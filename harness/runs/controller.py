@@ -17,8 +17,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Final
 
+from splitbrain.archive.store import Run
 from splitbrain.generator import phases
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.faults.fault import cancel_repeating_faults
 from splitbrain.harness.runs import deadlines
 from splitbrain.harness.runs.controls import Controls

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive.store import Run
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.schedule.script import FaultScript

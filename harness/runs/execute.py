@@ -21,16 +21,15 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from splitbrain.archive.store import Run
 from splitbrain.base import output, redaction, shutdown, system_files
 from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError
 from splitbrain.base.ledger import FAULT_KINDS, MANUAL, Ledger, temporary_folder, undo_leftovers
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.archive.store import Run
+from splitbrain.harness.clients.programs import UnsupportedWorkloadError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.faults.catalogue import list_facts
 from splitbrain.harness.judging.run_facts import Failure
-from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs.client_logs import logging_to
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.driver import Driver, PlanDriver
@@ -44,6 +43,7 @@ from splitbrain.harness.runs.read_back import read_and_judge, result_of_failure
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.set_up import UnreachableClockError
 from splitbrain.history.files import digest_of
+from splitbrain.interfaces.recording import MESSAGES
 from splitbrain.verdicts.fault_facts import FAULTS_FILE, encode_facts
 
 Detail = Literal["nothing", "messages", "everything"]

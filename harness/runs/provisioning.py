@@ -7,8 +7,8 @@ import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, nullcontext
 
+from splitbrain.archive.store import Run
 from splitbrain.base.errors import InfrastructureError, SplitbrainError
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.faults.client_proxy import ClientProxy
 from splitbrain.harness.runs.deadlines import DEADLINES_S, deadline
 from splitbrain.harness.runs.kept_files import copy_folders, storing_redacted

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
-from splitbrain.harness.products.client_urls import is_program
-from splitbrain.harness.products.fresh_keys import UNSUPPORTED, FreshKeys
+from splitbrain.harness.clients.fresh_keys import UNSUPPORTED, FreshKeys
+from splitbrain.harness.clients.urls import is_program
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
 from splitbrain.harness.runs.promises import judges_sessions
 from splitbrain.harness.runs.resolve import Test

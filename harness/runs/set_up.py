@@ -8,16 +8,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+from splitbrain.archive.store import BLIND_SPOTS_FILE, Run
 from splitbrain.base.errors import PlanError, SetupError
-from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, Run
+from splitbrain.harness.clients.fresh_keys import record_key_prefix
+from splitbrain.harness.clients.urls import is_program
 from splitbrain.harness.faults.blind_spots import describe_blind_spot, describe_blind_spots
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import HEAD_START_S, FaultNemesis
 from splitbrain.harness.faults.schedule.sampling import draw_faults
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.triggers import ELECTED
-from splitbrain.harness.products.client_urls import is_program
-from splitbrain.harness.products.fresh_keys import record_key_prefix
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.deadlines import QUERY_S, READY_GRACE_S, deadline, limit_fault_s
 from splitbrain.harness.runs.default_faults import without_clock_faults

@@ -63,7 +63,7 @@ _NODE_ROWS_MAX: Final = 9
 _STRIP_S: Final = 60
 """How many seconds the fault timelines cover."""
 UNDER_WAY_MAX: Final = 8
-_WIDEST: Final = 116
+_WIDEST: Final = 126
 _BORDER_CELLS: Final = 4
 """What the panel's border and padding take from its width."""
 _CLOCK_CELLS: Final = 12

@@ -4,7 +4,7 @@ import json
 import shutil
 from pathlib import Path
 
-from splitbrain.harness.archive.store import Run
+from splitbrain.archive.store import Run
 from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve_stored

@@ -8,16 +8,16 @@ from typing import ClassVar, Final
 
 import msgspec
 
+from splitbrain.archive.record import DECIDED
 from splitbrain.base.words import join_words
-from splitbrain.harness.archive.record import DECIDED
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError, WorkerContext
 from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck, check_instruments
 from splitbrain.harness.campaigns.hunt.novelty import find_signs
 from splitbrain.harness.campaigns.hunt.states import find_states
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
+from splitbrain.harness.clients.programs import WrongClientError
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.health.exemptions import may_stay_down
-from splitbrain.harness.products.client_programs import WrongClientError
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
+from splitbrain.archive.store import Run
 from splitbrain.checkers.core.protocol import CheckerInfo
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.health.evidence import REQUIREMENTS
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.upgrade import UPGRADED

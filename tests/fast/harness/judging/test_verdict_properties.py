@@ -8,9 +8,9 @@ import shutil
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.archive.store import Run, create_run
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.campaigns.cases import WorkerContext
 from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck
 from splitbrain.harness.campaigns.hunt.rounds import Round

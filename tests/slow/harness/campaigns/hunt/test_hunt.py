@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.archive import index
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.archive import index
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.hunt import campaign
 from splitbrain.harness.campaigns.hunt.campaign import LAG, Hunt, HuntOptions
@@ -30,7 +30,7 @@ from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.tally import RunTally
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.stored_runs import find_latest, find_run
-from splitbrain.harness.products.choices import find_choices
+from splitbrain.harness.clients.choices import find_choices
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.op import NEMESIS, Op

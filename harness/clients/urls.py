@@ -1,0 +1,524 @@
+"""Clients without code: `--client postgresql://app:$PASSWORD@{host}:{port}/shop`.
+
+The scheme names an entry point of the group `splitbrain.clients`, which is a subclass of `UrlClients`. Its clients take
+the place of the system's own, as client programs do:
+
+    system = with_url_clients(system, find_url_clients(plan.options), plan)
+
+The servers may hold the user's data. So each run creates one table, topic or range of keys under a new name, works only
+in there, and removes it at the end. The ledger has its name, so that `cleanup` or the next run can remove it instead.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import json
+import os
+import re
+import secrets
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, Final
+from urllib.parse import parse_qsl, unquote
+
+import msgspec
+
+from splitbrain.base import output, passwords, redaction, registry, shutdown
+from splitbrain.base.blocking_calls import call
+from splitbrain.base.errors import InfrastructureError, PlanError, SetupError, suggest_name
+from splitbrain.base.ledger import Change, LedgerEntry, fingerprint_variables, undo_leftovers
+from splitbrain.harness.clients.choices import insert_values
+from splitbrain.harness.clients.programs import CLIENT, format_address
+from splitbrain.harness.clients.url_tls import (
+    ENCRYPTED,
+    TlsMode,
+    TlsParameter,
+    check_tls_mode,
+    normalize_tls_parameters,
+)
+from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.product_protocol import LOOPBACK, Members, members_at
+from splitbrain.interfaces.protocols import CLIENTS, Client, Cluster
+from splitbrain.interfaces.system import GivenClients, System
+from splitbrain.plan import Plan, Setting
+
+SCHEME: Final = re.compile(r"([A-Za-z][\w+.-]*)://")
+BEGINS_QUERY: Final = re.compile(r"\?[\w.-]+=")
+STRAY_PARAMETER: Final = re.compile(r"[?&;#][\w.-]+=|[/, ](?i:ssl|tls|cacert|cert|security)[\w.-]*=")
+"""A parameter after the wrong separator. It would become part of the path, or of another value."""
+HOST_AND_PORT: Final = re.compile(
+    r"(?:\[(?P<ipv6>[^\]]+)\]|(?P<host>\{host\}|(?:[\w.-]|\{node\})+))(?::(?P<port>\{port\}|\d{1,5}))?"
+)
+VARIABLE: Final = re.compile(r"\$(\w+)|\$\{(\w+)\}")
+NOT_ALLOWED: Final = re.compile(
+    r"authenticat|authoriz|denied|privilege|password|NoAuth|no permission|unknown database|does not exist|certificate",
+    re.IGNORECASE,
+)
+"""Errors that waiting rarely cures."""
+NOTHING_CREATED: Final = re.compile(rf"{NOT_ALLOWED.pattern}|refused|read.?only|not support", re.IGNORECASE)
+"""The errors of `prepare` that are definite. After any other, such as a timeout, the data may exist."""
+NOT_ALLOWED_S: Final = 8.0
+"""How long such an error may last. A server that is new may still be creating its accounts."""
+RETRY_S: Final = 0.2
+REMOVE_S: Final = 15.0
+TEST_DATA: Final = "test data"
+CALL_S: Final = 5.0
+"""The timeout of one request while a run's data is created or removed."""
+
+
+@dataclass(frozen=True)
+class ClientUrl:
+    """The parts of a URL, with escapes and environment variables resolved.
+
+    Attributes:
+        hosts: Each host with its port, as typed. They may be placeholders, and the port may be "".
+        path: What follows the hosts, without the first slash. For most protocols it is the database.
+        parameters: What follows the question mark.
+    """
+
+    scheme: str
+    hosts: tuple[tuple[str, str], ...]
+    user: str = ""
+    password: str = field(default="", repr=False)
+    path: str = ""
+    parameters: Mapping[str, str] = field(default_factory=dict, repr=False)
+
+    @property
+    def is_fixed(self) -> bool:
+        """Whether it names its servers itself, as the URL of a managed service does."""
+        return not any("{" in host + port for host, port in self.hosts)
+
+
+def is_url(client: object) -> bool:
+    """Whether a value of `--client` is a URL."""
+    return SCHEME.match(str(client)) is not None
+
+
+def is_program(options: Mapping[str, Setting]) -> bool:
+    """Whether a plan's options name a client program."""
+    client = options.get(CLIENT.name)
+    return bool(client) and not is_url(client)
+
+
+def parse_url(text: str) -> ClientUrl:
+    """Parse a value of `--client`. The user, the password and a parameter may each be a variable, such as $SECRET.
+
+    Raises:
+        PlanError: A host or a parameter is malformed, or a variable is not set.
+
+    >>> parse_url("postgresql://app:p%40ss@{host}:{port}/shop")
+    ClientUrl(scheme='postgresql', hosts=(('{host}', '{port}'),), user='app', path='shop')
+    """
+    scheme, _, rest = text.partition("://")
+    query = ""
+    if beginning := BEGINS_QUERY.search(rest):
+        query = rest[beginning.start() + 1 :]
+        rest = rest[: beginning.start()]
+    login, _, rest = rest.rpartition("@")
+    user, _, password = login.partition(":")
+    host_list, _, path = rest.partition("/")
+
+    hosts = []
+    for part in host_list.split(","):
+        match = HOST_AND_PORT.fullmatch(part)
+        if match is None:
+            raise PlanError(
+                f"--client: {passwords.mask(text)} needs HOST or HOST:PORT after the scheme and the login,"
+                f" as in {scheme}://{{host}}:{{port}}."
+            )
+        hosts.append((match["ipv6"] or match["host"], match["port"] or ""))
+    if "?" in path or any(STRAY_PARAMETER.search(part) for part in [f"/{path}", *query.split("&")]):
+        raise PlanError("--client: write parameters as ?NAME=VALUE&NAME=VALUE. Percent-encode any other ? & ; #.")
+    return ClientUrl(
+        scheme=scheme.lower(),
+        hosts=tuple(hosts),
+        user=_read_variable(user) or unquote(user),
+        password=_read_variable(password) or unquote(password),
+        path=unquote(path),
+        parameters=_parse_query(query),
+    )
+
+
+def _parse_query(query: str) -> dict[str, str]:
+    parameters: dict[str, str] = {}
+    for name, value in parse_qsl(query, keep_blank_values=True):
+        if not value:
+            raise PlanError(f"--client: the parameter {name!r} has no value.")
+        if name.lower() in map(str.lower, parameters):
+            raise PlanError(f"--client: the parameter {name!r} is given twice.")
+        parameters[name] = _read_variable(value) or value
+    return parameters
+
+
+def _read_variable(text: str) -> str:
+    """Return the value of the environment variable that the text stands for; "" if it is no variable."""
+    match = VARIABLE.fullmatch(text)
+    if match is None:
+        return ""
+    name = match[1] or match[2]
+    if not os.environ.get(name):
+        raise PlanError(f"--client uses the variable ${name}, which is not set. For a literal $, write %24.")
+    return os.environ[name]
+
+
+class UrlClients(System):
+    """The clients of one protocol. It is a system of which only the half for clients is used.
+
+    A subclass usually also inherits from the product that speaks the protocol. `prepare` creates the run's data under
+    `Members.name`. It is called until it succeeds, so it also tells when the cluster serves. Of `defaults`, a plan gets
+    the fields that it does not set. `ports` has the protocol's usual port. `options` have safe defaults, with which a
+    correct server is linearizable.
+
+    Attributes:
+        tls_parameters: The TLS parameters that the URL may have, by name.
+        known_parameters: Its other parameters; None if `check_login` leaves that to the driver.
+        target_variables: The environment variables from which the driver takes the database or the schema.
+        tls_mode: The mode that the URL selects.
+        tells_roles: Whether `status` works with the URL's login, so that the nodes can say whether they lead.
+        url: The user's URL.
+        data_name: The name of the run's table, topic or range of keys.
+        servers: The cluster, once it is ready. Clients may get another one, whose addresses are those of proxies.
+    """
+
+    keeps_runs_apart = True
+    has_shards = True  # the user's servers may be sharded
+    tls_parameters: Mapping[str, TlsParameter] = {}
+    known_parameters: Collection[str] | None = ()
+    target_variables: Collection[str] = ()
+    tells_roles = False
+
+    def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
+        """Take the URL, and the options that the plan has set.
+
+        Raises:
+            PlanError: The URL has a parameter that these clients do not know, or invalid TLS parameters.
+        """
+        super().__init__()
+        redaction.add(url.password)
+        if self.known_parameters is not None:
+            known = {*self.known_parameters, *self.tls_parameters}
+            for name in url.parameters:
+                if name not in known:
+                    raise PlanError(f"--client: {url.scheme}:// has no parameter {name!r}.{suggest_name(name, known)}")
+        self.url = replace(url, parameters=normalize_tls_parameters(url.parameters, self.tls_parameters))
+        self.tls_mode = self.find_tls_mode()
+        check_tls_mode(self.tls_mode, self.url.parameters, self.tls_parameters)
+        if self.tls_mode in ENCRYPTED:
+            self.why_no_proxy = "with TLS, clients may check the server's name, which a proxy does not have"
+        self.data_name = ""
+        self.servers: Cluster | None = None
+        self._half_prepared: Cluster | None = None  # where `prepare` has failed, perhaps after it created something
+        self._url_text = insert_values(str(options.get(CLIENT.name, "")))
+        self._change: Change | None = None
+        self._may_have_created = False
+        self._has_reported_role = False
+
+    # ── what a protocol implements ───────────────────────────────────────────────────────────────────────────────────
+
+    def find_tls_mode(self) -> TlsMode:
+        """Return the mode that `url` selects according to the driver's documentation."""
+        return TlsMode.OFF
+
+    def keeps_name_behind_proxy(self) -> bool:
+        """Whether TLS still verifies the URL's host name when clients connect to the proxy of client faults."""
+        return all(host == LOOPBACK for host, _ in self.url.hosts)
+
+    def check_login(self) -> None:
+        """Raise any exception if the driver rejects the URL's parameters. It must not connect."""
+        self.build_login()
+
+    def build_login(self) -> Mapping[str, Any]:
+        """Translate the URL into arguments of the driver. The product's code finds them in `Members.login`."""
+        return {}
+
+    def remove(self, cluster: Members) -> Any:
+        """Remove all data under `Members.name`, if there is any. It may be a coroutine or a plain function.
+
+        After a killed run, it is called in another process, without `prepare`.
+        """
+
+    async def wait_until_served(self, cluster: Cluster, deadline_s: float) -> None:
+        """After the faults, wait for what an open port does not show. Raise `SetupError` at the deadline."""
+
+    def find_level(self, options: Mapping[str, Any]) -> str:
+        """Return the isolation level that transactions ask for with these options; "" is the strongest."""
+        return ""
+
+    # ── what a protocol inherits ─────────────────────────────────────────────────────────────────────────────────────
+
+    def list_fixed_addresses(self) -> str:
+        """Format the hosts of a fixed URL as `--addresses`."""
+        return ",".join(format_address(host, int(port or self.port)) for host, port in self.url.hosts)
+
+    def members_of(self, cluster: Cluster) -> Members:
+        """Return the nodes, each with the address that the URL gives its clients."""
+        servers = self.servers or cluster
+        nodes_by_address = {servers.address(node): node for node in servers.called}
+        addresses = {}
+        for node, address in self._fill_in_url(servers).items():
+            if address in nodes_by_address:
+                address = cluster.address(nodes_by_address[address])  # a proxy may stand in between
+            addresses[node] = address
+        return self._members_at(addresses)
+
+    def _members_at(self, addresses: Mapping[str, tuple[str, int]]) -> Members:
+        members = members_at(addresses, self.ports)
+        members.formed = True
+        members.name = self.data_name
+        members.login = self.build_login()
+        return members
+
+    def are_nodes_assumed(self) -> bool:
+        """Whether the URL leads past the nodes, as to a load balancer."""
+        servers = self.servers
+        if servers is None:
+            return False
+        return any(address != servers.address(node) for node, address in self._fill_in_url(servers).items())
+
+    async def ask_for_leaders(self, cluster: Cluster) -> ClusterStatus:
+        """Ask each node whether it leads. The leader is unknown if none has ever said, as behind a proxy."""
+        unknown = ClusterStatus(None, is_known=False)
+        if self.servers is None or self.are_nodes_assumed():
+            return unknown
+        status = System.find_leaders(self, await self.statuses(self.members_of(cluster)))
+        self._has_reported_role |= bool(status.answers)
+        return status if self._has_reported_role else unknown
+
+    async def begin_run(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
+        """Create the run's data, as soon as the cluster allows it. `deadline_s` is a time on the event loop's clock.
+
+        Raises:
+            SetupError: The time is over, or the servers keep refusing the login.
+        """
+        loop = asyncio.get_running_loop()
+        self.servers = cluster
+        self.data_name = f"splitbrain_{secrets.token_hex(6)}"
+        if cluster.ledger is not None and cluster.outlives_run:
+            self._change = cluster.ledger.add(self._build_entry(cluster))
+        give_up_s = deadline_s
+        while True:
+            preparing = asyncio.create_task(call(self.prepare, self.members_of(cluster), options))
+            try:
+                await asyncio.shield(preparing)
+                break
+            except asyncio.CancelledError:
+                await asyncio.wait([preparing], timeout=CALL_S)  # or it might create the data after its removal
+                preparing.cancel()
+                raise
+            except Exception as error:  # a driver may raise anything
+                reason = _describe(error)
+                self._may_have_created |= NOTHING_CREATED.search(reason) is None
+                is_refused = NOT_ALLOWED.search(reason) is not None
+                give_up_s = min(give_up_s, loop.time() + NOT_ALLOWED_S) if is_refused else deadline_s
+                if loop.time() >= give_up_s:
+                    self.servers = None
+                    self._half_prepared = cluster
+                    raise SetupError(f"The {self.url.scheme}:// client cannot create its data: {reason}.") from error
+            await self.check_servers(cluster)
+            await asyncio.sleep(RETRY_S)
+
+        if self._change is not None:
+            await asyncio.to_thread(_remove_data_of_earlier_runs, self._change.entry)
+
+    def _build_entry(self, cluster: Cluster) -> LedgerEntry:
+        addresses = self._fill_in_url(cluster)
+        hosts = ",".join(dict.fromkeys(format_address(*address) for address in addresses.values()))
+        locations = {
+            node: cluster.describe_location(node)
+            for node in addresses
+            if addresses[node][0] == cluster.address(node)[0]
+        }
+        return LedgerEntry(
+            kind=TEST_DATA,
+            name=f"{self.data_name} in {self.url.scheme}://{hosts}/{self.url.path}".removesuffix("/"),
+            remedy=f"drop the table, database, topic, bucket or key prefix {self.data_name}",
+            details={"name": self.data_name, "addresses": json.dumps(addresses), "locations": json.dumps(locations)},
+            commands={"url": self._url_text},
+            variables=fingerprint_variables(self._url_text, self.target_variables),
+        )
+
+    async def end_run(self, *, removes: bool) -> None:
+        """Remove the run's data if asked to, and close what the clients share."""
+        servers = self.servers or self._half_prepared
+        # If the servers refused every attempt, removal is best effort, since `cleanup` would be refused too.
+        must_remove = self._change is not None and (self.servers is not None or self._may_have_created)
+        try:
+            if removes and servers is not None:
+                await self.remove_data(self._fill_in_url(servers), retries=must_remove)
+        except InfrastructureError as error:
+            if self._change is not None and must_remove:
+                self._change.mark_failed(str(error))
+                return
+            output.warn(f"If this run has created {self.data_name}, it is still on the servers: {error}")
+        finally:
+            self.servers = self._half_prepared = None
+            await self.close_clients()
+        if self._change is not None:
+            self._change.mark_undone()
+
+    async def remove_data(self, addresses: Mapping[str, tuple[str, int]], *, retries: bool) -> None:
+        """Call `remove` with each node in the first place, until it succeeds.
+
+        Args:
+            retries: Whether to keep trying for `REMOVE_S`, since the servers may be restarting.
+
+        Raises:
+            InfrastructureError: The last error.
+        """
+        members = self._members_at(addresses)
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + min(REMOVE_S, shutdown.get_time_left_s() / 2)
+        for attempt in itertools.count(1):
+            try:
+                await asyncio.wait_for(call(self.remove, members), max(deadline_s - loop.time(), RETRY_S))
+                return
+            except Exception as error:  # a driver may raise anything
+                if loop.time() >= deadline_s or (attempt >= len(members.nodes) and not retries):
+                    raise InfrastructureError(f"{_describe(error)}.") from error
+            members.nodes = (*members.nodes[1:], members.nodes[0])
+            await asyncio.sleep(RETRY_S)
+
+    def _fill_in_url(self, servers: Cluster) -> dict[str, tuple[str, int]]:
+        """Return the address that the URL names for each node that clients call. Several hosts take turns."""
+        addresses = {}
+        for index, node in enumerate(servers.called):
+            own_host, own_port = servers.address(node)
+            host, port = self.url.hosts[index % len(self.url.hosts)]
+            if port.isdecimal():
+                number = int(port)
+            elif port or host == "{host}":
+                number = own_port
+            else:
+                number = self.port
+            addresses[node] = (host.replace("{host}", own_host).replace("{node}", node), number)
+        return addresses
+
+
+def _remove_data_of_earlier_runs(own: LedgerEntry) -> None:
+    """Remove what killed runs left under the same URL. Unlike `cleanup`, this run has credentials and addresses."""
+    stored_url = redaction.redact_command(own.commands["url"])
+
+    def is_wanted(change: Change) -> bool:
+        is_same_url = change.entry.commands.get("url") == stored_url and change.entry.variables == own.variables
+        return is_same_url and change.affects(own.targets)
+
+    def amend(entry: LedgerEntry) -> LedgerEntry:
+        details = {**own.details, "name": entry.details["name"], "locations": "{}"}
+        return msgspec.structs.replace(entry, details=details, commands=own.commands, lacks_credentials=False)
+
+    for change in undo_leftovers(is_wanted, amend=amend):
+        output.warn(f"Cleaned up {change}.")
+
+
+def _describe(error: Exception) -> str:
+    text = " ".join(redaction.redact(str(error)).split()).rstrip(".")
+    return f"{type(error).__name__}: {text}"[:400] if text else type(error).__name__
+
+
+def find_url_clients(options: Mapping[str, Setting]) -> UrlClients | None:
+    """Return the clients for the URL in a plan's options; None if `--client` is no URL.
+
+    Raises:
+        PlanError: The URL is malformed, or its scheme is unknown.
+        PluginImportError: Its driver is not installed.
+    """
+    text = str(options.get(CLIENT.name, ""))
+    if not is_url(text):
+        return None
+    url = parse_url(insert_values(text))
+    schemes = registry.names("clients")
+    if url.scheme not in schemes:
+        known = ", ".join(f"{scheme}://" for scheme in schemes)
+        raise PlanError(f"--client: there is no client for {url.scheme}://. Give a program, or one of {known}.")
+    clients: UrlClients = registry.load("clients", url.scheme)(url, options)
+    return clients
+
+
+def with_url_clients(system: System, clients: UrlClients, plan: Plan) -> System:
+    """Return a copy of the system with these clients. The system still starts the servers.
+
+    Raises:
+        PlanError: The plan is for the simulation, or the clients cannot run it.
+    """
+    if environment_traits(plan.on).is_simulated:
+        raise PlanError("A URL needs real servers, so it cannot be used in the simulation: add --on local.")
+    clients.check_plan(plan)
+    if clients.tls_mode is TlsMode.VERIFY_NAME and not clients.keeps_name_behind_proxy():
+        for name in plan.nemesis:
+            if CLIENTS in find_fault(name).needs:
+                raise PlanError(
+                    f"The fault {name} sends clients through a proxy, so TLS would verify the certificate for"
+                    f" {LOOPBACK} instead of the server's name. Choose other faults."
+                )
+    given = _GivenUrl(system, clients, plan)
+    changed = system.with_clients(given)
+    changed.operations = clients.operations
+    changed.value_bytes_max = clients.value_bytes_max
+    changed.follows_node = clients.follows_node
+    changed.compares_by_reading = clients.compares_by_reading
+    changed.reads_ranges = clients.reads_ranges
+    changed.keeps_runs_apart = clients.keeps_runs_apart
+    changed.why_no_proxy = clients.why_no_proxy
+    changed.only_leader_answers = system.only_leader_answers or clients.only_leader_answers
+    changed.has_shards = system.has_shards or given.asks_for_roles
+    return changed
+
+
+class _GivenUrl(GivenClients):
+    """The clients of a URL, in the place of a system's own.
+
+    Attributes:
+        asks_for_roles: Whether they ask the nodes who leads, if the system cannot say.
+    """
+
+    def __init__(self, system: System, clients: UrlClients, plan: Plan) -> None:
+        super().__init__(system)
+        self._clients = clients
+        names_hosts = any(host != "{host}" for host, _ in clients.url.hosts)
+        self._data_outlives_run = environment_traits(plan.on).attaches or system.may_hold_old_data or names_hosts
+        # A service that clients call knows nothing of the others' roles.
+        self.asks_for_roles = clients.tells_roles and not plan.has_roles
+
+    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
+        deadline_s = asyncio.get_running_loop().time() + timeout_s - CALL_S
+        try:
+            self._clients.check_login()
+        except Exception as error:  # a driver may raise anything
+            raise PlanError(f"--client: the driver rejects the URL's parameters: {_describe(error)}.") from error
+        await super().wait_ready(cluster, options, timeout_s)
+        if self._clients.servers is None:
+            await self._clients.begin_run(cluster, options, deadline_s)
+        else:
+            await self._clients.wait_until_served(cluster, deadline_s)
+
+    def open(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
+        return self._clients.client(cluster, home, options, seed)
+
+    async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
+        status = await super().cluster_status(cluster)
+        if status.is_known or not self.asks_for_roles:
+            return status
+        return await self._clients.ask_for_leaders(cluster)
+
+    async def leader(self, cluster: Cluster) -> str | None:
+        status = await self.cluster_status(cluster)
+        return status.leader
+
+    async def close(self) -> None:
+        await self._clients.end_run(removes=self._data_outlives_run)
+        await super().close()
+
+    def find_operations(self) -> frozenset[str] | None:
+        return self._clients.find_operations()
+
+    def find_value_bytes_max(self) -> int:
+        return self._clients.find_value_bytes_max()
+
+    def are_nodes_assumed(self) -> bool:
+        return self._clients.are_nodes_assumed()
+
+    def find_level(self, options: Mapping[str, Any]) -> str:
+        return self._clients.find_level(options)

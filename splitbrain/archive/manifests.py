@@ -1,0 +1,84 @@
+"""What a campaign plans, written before it starts, and what it made and exited with, added when it ends.
+
+Each campaign, and each shard of one, leaves `manifests/<utc time>-<id>/manifest.json` in its store. The manifest lies
+where a run would, since CI templates upload only run directories. `evidence.py` compares it with what is there.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated, Final
+
+import msgspec
+
+from splitbrain.archive.store import Run
+
+FAMILY: Final = "manifests"
+MANIFEST: Final = "manifest.json"
+FILE_NAMES: Final = {FAMILY: MANIFEST, "receipts": "receipt.json"}
+"""The name of the file, by the family of its folder. The second is what earlier versions wrote."""
+
+
+class Manifest(msgspec.Struct, frozen=True, kw_only=True):
+    """The plan and the progress of one shard. A campaign that is not divided is shard 1 of 1.
+
+    Attributes:
+        campaign: Equal for the shards of one campaign, and only for these.
+        series: Equal for campaigns of which a later one replaces an earlier one.
+        began: With microseconds, to order attempts whose folders are named after the same second.
+        number, count: As in --shard.
+        night: The night of its runs; "" unless it is one.
+        planned: For a night: the combination and the seed of each run.
+        folder: The campaign's own directory in the store; "" without one.
+        provisional_codes: The exit codes that the summary decides anew, from the runs of all shards.
+        made: The directories to which it gave a record.
+        failed_runs: How many of its runs could not be completed.
+        is_complete: Whether it ran to its end.
+        exit_code: What its command exited with.
+    """
+
+    campaign: str
+    series: str
+    began: Annotated[datetime, msgspec.Meta(tz=True)]
+    number: int
+    count: Annotated[int, msgspec.Meta(ge=1)]
+    night: str = ""
+    planned: tuple[tuple[str, int], ...] = ()
+    folder: str = ""
+    provisional_codes: tuple[int, ...] = ()
+    made: tuple[str, ...] = ()
+    failed_runs: int = 0
+    is_complete: bool = False
+    exit_code: int = 0
+
+    @property
+    def whole(self) -> tuple[str, int]:
+        """Equal for the shards that together make one campaign."""
+        return self.campaign, self.count
+
+
+def is_manifest_folder(folder: str) -> bool:
+    """Whether a directory `<family>/<run>` of a store should hold a manifest."""
+    family, _, _name = folder.partition("/")
+    return family in FILE_NAMES
+
+
+def write_manifest(folder: Run, manifest: Manifest) -> None:
+    """Write or replace the manifest of a folder of the family `FAMILY`."""
+    folder.write(MANIFEST, msgspec.json.encode(manifest) + b"\n")
+
+
+def write_exit_code(folder: Run, exit_code: int) -> None:
+    """Correct the exit code on a manifest: a command may know more than its campaign did."""
+    manifest = read_manifest(folder)
+    if manifest is not None and manifest.exit_code != exit_code:
+        write_manifest(folder, msgspec.structs.replace(manifest, exit_code=exit_code))
+
+
+def read_manifest(folder: Run) -> Manifest | None:
+    """Read the manifest in a folder; None if it is missing or damaged."""
+    name = FILE_NAMES.get(folder.path.parent.name, MANIFEST)
+    try:
+        return msgspec.json.decode(folder.read_optional(name), type=Manifest)
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        return None

@@ -1,0 +1,288 @@
+"""Copies the runs of several stores into one, so that the jobs of a CI pipeline get one summary.
+
+A job's store may be used night after night, and a summary may be repeated. So this module decides which directories of
+each job belong to the night, and which jobs are stale or absent. `evidence.py` judges the result.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from pathlib import Path
+
+import msgspec
+
+from splitbrain.archive import index
+from splitbrain.archive.evidence import NightEvidence, NightGap, find_gaps
+from splitbrain.archive.jobs import (
+    CountedJob,
+    Job,
+    Summary,
+    list_folders,
+    read_job,
+    read_summaries,
+    write_summaries,
+)
+from splitbrain.archive.manifests import is_manifest_folder
+from splitbrain.archive.marks import KnownFinding
+from splitbrain.archive.record import BETWEEN_NIGHTS, Record, day_of, name_night
+from splitbrain.archive.store import Run
+from splitbrain.base import clock
+from splitbrain.base.errors import StoreError, UsageError
+
+
+@dataclass(frozen=True)
+class MergedNight:
+    """A night in a store: its name, the records of the runs that were copied, and the evidence that it lacks."""
+
+    night: str
+    records: list[Record]
+    gaps: list[NightGap]
+
+
+def merge_night(
+    store: Path,
+    sources: Sequence[Path],
+    *,
+    pipeline: str = "",
+    expected_jobs: int = 0,
+    marks: Sequence[KnownFinding] = (),
+    only_new_fails: bool = False,
+) -> MergedNight:
+    """Copy the judged runs of the sources into a store as one night.
+
+    Args:
+        store: Has the earlier nights.
+        sources: The store of each job. Where one is used night after night, only its newest night counts.
+        pipeline: Equal for all attempts at one night, if the CI service says so.
+        expected_jobs: How many jobs there should be; 0 for as many as in the night before.
+        marks: The findings that are known.
+        only_new_fails: Whether findings of earlier nights pass.
+
+    Raises:
+        UsageError: The sources hold nothing at all, or one of them is `store`.
+        StoreError: A run cannot be copied.
+    """
+    earlier = index.read(store, verify=True)
+    summaries = read_summaries(store)
+    counted = _collect_counted_folders(earlier, summaries)
+    all_jobs = [_read_newest(source, store, counted) for source in dict.fromkeys(sources)]
+    if not any(job.folders for job in all_jobs):
+        raise UsageError(
+            f"There is no judged run in {', '.join(map(str, sources))}. Name the stores that the jobs wrote."
+        )
+
+    # A job is fresh if it has something that no summary has counted, and stale if it belongs to an earlier night.
+    fresh = [job for job in all_jobs if job.folders - counted.keys()]
+    stale = _find_stale(all_jobs, fresh, counted, summaries, pipeline)
+    jobs = [job for job in all_jobs if job.name not in stale]
+    arrived = [job for job in fresh if job.name not in stale]
+    if arrived:
+        attempts = [summary.night for summary in summaries if pipeline and summary.pipeline == pipeline]
+        night = _name_night(arrived, earlier, attempts)
+    else:  # the summary is being repeated
+        folders = {folder for job in all_jobs for folder in job.folders}
+        night = max(counted[folder] for folder in folders if folder in counted)
+    records = _copy_runs(store, jobs, night)
+
+    absent = []
+    if not expected_jobs:
+        absent = _find_absent(all_jobs, [summary for summary in summaries if summary.night != night])
+    findings = {(*record.combination, found.anomaly) for record in records for found in record.findings}
+    evidence = NightEvidence(
+        jobs,
+        stale=stale,
+        absent=absent,
+        expected_jobs=expected_jobs,
+        excuses_findings=only_new_fails or any(mark.finding in findings for mark in marks),
+    )
+    gaps = find_gaps(evidence)
+    if jobs:
+        remembered = [_make_counted_job(job, gaps, is_stale=job.name in stale) for job in all_jobs]
+        remembered += [CountedJob(name=job.name, combinations=job.combinations, shards=job.shards) for job in absent]
+        summary = Summary(night=night, at=clock.utc_now(), pipeline=pipeline, jobs=tuple(remembered))
+        write_summaries(store, [*summaries, summary])
+    return MergedNight(night=night, records=records, gaps=gaps)
+
+
+def _collect_counted_folders(records: Sequence[Record], summaries: Sequence[Summary]) -> dict[str, str]:
+    """Map each directory that a store has counted already to its night."""
+    nights: dict[str, str] = {}
+    for summary in summaries:
+        for job in summary.jobs:
+            nights |= dict.fromkeys(job.unindexed, summary.night)
+    for record in records:
+        nights[record.run] = record.date
+    return nights
+
+
+def _read_newest(source: Path, store: Path, counted: Mapping[str, str]) -> Job:
+    """Read what no summary has counted of a job yet. If there is nothing, read what the last summary counted."""
+    if source.resolve() == store.resolve():
+        raise UsageError(f"{source} is the store to copy into. Name another one with --store.")
+    folders = list_folders(source)
+    new_folders = [folder for folder in folders if folder not in counted]
+    old_folders = [folder for folder in folders if folder in counted]
+    if old_folders and not new_folders:
+        last_night = max(counted[folder] for folder in old_folders)
+        return read_job(source, [folder for folder in old_folders if counted[folder] == last_night])
+    job = read_job(source, new_folders)
+    if job.folders:
+        _add_unfinished_campaigns(job, old_folders)
+        _add_earlier_shards(job, old_folders)
+    return job
+
+
+def _add_unfinished_campaigns(job: Job, counted: Sequence[str]) -> None:
+    """Add the manifests and earlier runs of campaigns that were still running at the last summary."""
+    nights_with_manifest = {manifest.night for manifest in job.manifests.values()}
+    nights = {record.night for record in job.records if record.night} - nights_with_manifest
+    if nights:
+        before = read_job(job.store, counted)
+        job.manifests |= {name: manifest for name, manifest in before.manifests.items() if manifest.night in nights}
+        job.records += [record for record in before.records if record.night in nights]
+
+
+def _add_earlier_shards(job: Job, counted: Sequence[str]) -> None:
+    """Add the shards that a summary has counted, if other shards of their campaign have since used the same store."""
+    late = [manifest for manifest in job.manifests.values() if manifest.count > 1]
+    if not late:
+        return
+    manifests = read_job(job.store, [folder for folder in counted if is_manifest_folder(folder)]).manifests
+    for name, manifest in manifests.items():
+        siblings = [late_manifest for late_manifest in late if late_manifest.whole == manifest.whole]
+        is_repeated = any(sibling.number == manifest.number for sibling in siblings)
+        is_recent = any(sibling.began - manifest.began <= BETWEEN_NIGHTS for sibling in siblings)
+        if is_recent and not is_repeated:
+            lacking = (set(manifest.made) & set(counted)) - job.folders
+            job.records += read_job(job.store, sorted(lacking)).records
+            job.manifests[name] = manifest
+
+
+def _find_stale(
+    jobs: Sequence[Job], fresh: Sequence[Job], counted: Mapping[str, str], summaries: Sequence[Summary], pipeline: str
+) -> dict[str, str]:
+    """Find the jobs whose runs belong to an earlier night. Returns the reason for each, by its name."""
+    stale = {}
+    began = _find_beginning(jobs)
+    nights = {}  # for each job that has nothing new, the last night that counted it
+    for job in jobs:
+        if job.folders and job not in fresh:
+            nights[job.name] = max(counted[folder] for folder in job.folders)
+    for job in jobs:
+        night = nights.get(job.name)
+        night_summaries = [summary for summary in summaries if summary.night == night]
+        if pipeline and any(summary.pipeline == pipeline for summary in night_summaries):
+            continue  # only some jobs of this pipeline were run again
+        times = job.find_times()
+        if night is not None and (night < max(nights.values()) or not _is_current(night_summaries, fresh, pipeline)):
+            stale[job.name] = (
+                f"It has no run since the night of {night}, which has counted its runs. "
+                "If this is another attempt at that night, give both summaries the same --pipeline."
+            )
+        elif times and times[-1] < began:
+            stale[job.name] = f"Its last run is of {times[-1]:%Y-%m-%d %H:%M} UTC, long before the other jobs began."
+    return stale
+
+
+def _is_current(summaries: Sequence[Summary], fresh: Sequence[Job], pipeline: str) -> bool:
+    """Whether the night of these summaries is still the current one: it is recent, and no job of it has run again."""
+    if not summaries or pipeline or clock.utc_now() - summaries[0].at > BETWEEN_NIGHTS:
+        return False
+    for before in summaries[-1].jobs:
+        for job in fresh:
+            if job.shards:  # all shards of a campaign test the same combinations, so those say nothing
+                overlap = job.shards & before.shards
+            else:
+                overlap = job.combinations & before.combinations
+            if before.is_whole and (job.name == before.name or overlap):
+                return False
+    return True
+
+
+def _find_beginning(jobs: Sequence[Job]) -> datetime:
+    """Find when the newest night began: after the last long pause in which no job was at work."""
+    spans = []  # (last, first) moment of each job
+    for job in jobs:
+        times = job.find_times()
+        if times:
+            spans.append((times[-1], times[0]))
+    # Go back in time from the job that started last, as long as an earlier job ended shortly before.
+    began = max((first for _, first in spans), default=clock.utc_now())
+    for last, first in sorted(spans, reverse=True):
+        if began - last <= BETWEEN_NIGHTS:
+            began = min(began, first)
+    return began
+
+
+def _name_night(fresh: Sequence[Job], earlier: Sequence[Record], attempts: Sequence[str]) -> str:
+    """Name the night of jobs that no summary has counted. `attempts` are the earlier nights of their pipeline."""
+    records = [record for job in fresh for record in job.records]
+    if not records:  # it must not share a night with runs that others made
+        return f"{clock.utc_now():%Y-%m-%dT%H%M%S}"
+    began = min(datetime.fromisoformat(record.at) for record in records)
+    night = name_night(began, {record.combination for record in records}, earlier)
+    if attempts and day_of(attempts[-1]) != day_of(night):
+        # A pipeline that is run again days later repeats its night, so that what was new stays new.
+        same_day = [record.date for record in earlier if day_of(record.date) == day_of(attempts[-1])]
+        last = max([attempts[-1], *same_day])
+        return f"{datetime.fromisoformat(last) + timedelta(seconds=1):%Y-%m-%dT%H%M%S}"
+    return night
+
+
+def _find_absent(jobs: Sequence[Job], summaries: Sequence[Summary]) -> list[CountedJob]:
+    """Find the jobs that the last summary of similar jobs expected, and this one lacks.
+
+    A service may name its jobs anew each night, and a user may change what they test. So jobs are absent only if there
+    are fewer of them.
+    """
+    names = {job.name for job in jobs}
+    tested = {combination for job in jobs for combination in job.combinations}
+    similar = [summary for summary in summaries if any(job.combinations & tested for job in summary.jobs)]
+    if not similar:
+        return []
+    before = [job for job in similar[-1].jobs if job.combinations]
+    if len(jobs) >= len(before):
+        return []
+    gone = [job for job in before if job.name not in names]
+    untested = [job for job in gone if job.combinations - tested]
+    if untested:
+        return untested
+    # Other jobs may test the same with other seeds. Missing shards are left out here, since the manifests show them.
+    unsharded = [job for job in gone if not job.shards]
+    return unsharded[: len(before) - len(jobs)]
+
+
+def _make_counted_job(job: Job, gaps: Sequence[NightGap], *, is_stale: bool) -> CountedJob:
+    unindexed = () if is_stale else (*job.manifests, *job.unreadable)
+    own_gaps = [gap for gap in gaps if gap.job == job.name]
+    return CountedJob(
+        name=job.name,
+        combinations=frozenset(job.combinations),
+        shards=frozenset(job.shards),
+        unindexed=unindexed,
+        is_whole=all(gap.exit_code == 1 for gap in own_gaps),  # a violation is no lack of evidence
+    )
+
+
+def _copy_runs(store: Path, jobs: Sequence[Job], night: str) -> list[Record]:
+    folders = {record.run: job.store / record.run for job in jobs for record in job.records}
+    for run, folder in folders.items():
+        target = Run(store).file(run)
+        for path in target.rglob("*"):
+            Run(store).file(str(path.relative_to(store)))  # raises for a link, which the copy would write through
+        try:
+            shutil.copytree(folder, target, ignore=_find_special_files, dirs_exist_ok=True)
+        except OSError as error:
+            raise StoreError(f"Cannot copy {folder} into {store}: {error}.") from error
+    records = [msgspec.structs.replace(record, night=night) for job in jobs for record in job.records]
+    index.add(store, records)
+    return records
+
+
+def _find_special_files(folder: str, names: list[str]) -> list[str]:
+    """Links, pipes and devices are not copied: in a download, they could expose any local file, or never end."""
+    paths = [Path(folder, name) for name in names]
+    return [path.name for path in paths if path.is_symlink() or not (path.is_file() or path.is_dir())]

@@ -1,0 +1,364 @@
+"""The store: one directory per run, written phase by phase, each file atomically.
+
+    store/<system>-<workload>/<utc time>-<id>/
+        plan.json  history.jsonl  verdict.json  story.json  report.html  junit.xml  log.jsonl  nodes/<node>/…
+        faults.json (what each kind of fault does)
+        certificates/  product.json (version and image of a product)  clients.log (what client libraries logged)
+    store/<system>-<workload>/latest and store/latest link to the newest.
+
+Everything that judges or reports starts from such a directory, never from memory, so that a stored run can be judged
+again. `history.jsonl` is the one file that grows in place; all others are written atomically. Once the run is over,
+`history.jsonl.gz` takes its place.
+
+A run directory may come from someone else, and a symbolic link in it could point to any file of this user. So links are
+never followed: readers get their path from `Run.file`, and writers use `Run.write`. Only the directory itself may be a
+link, as `store/latest` is.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import re
+import secrets
+import stat
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import datetime
+from itertools import pairwise
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from splitbrain.archive import trust
+from splitbrain.base import clock
+from splitbrain.base.errors import StoreError, UsageError
+from splitbrain.base.memory import read_bounded
+from splitbrain.base.output import escape_unencodable, warn
+from splitbrain.base.redaction import redact, redact_file
+from splitbrain.base.system_files import short_name
+from splitbrain.history.files import HISTORY, PACKED, pack
+from splitbrain.plan import Plan
+from splitbrain.verdicts.result import Result
+
+T = TypeVar("T")
+_MEMBERS_MAX: Final = 10_000
+"""Readers of a plan make lists of its nodes and clients. No run has this many."""
+NO_ACCESS_TO_LOGS: Final = "no-access-to-logs"
+"""An empty file in the folder of a node whose environment never has logs."""
+MISSING_LOG: Final = "missing.txt"
+"""Takes the place of a node's log that could not be collected, and holds the reason."""
+BLIND_SPOTS_FILE: Final = "blind_spots.txt"
+"""In a run that had blind spots: one sentence a line. Another machine may judge the run again."""
+
+
+@dataclass(frozen=True)
+class Run:
+    """One run directory.
+
+    Attributes:
+        path: Where it is.
+        destination: Where it will be kept, if a worker makes it elsewhere. Its reports name that path in commands.
+    """
+
+    path: Path
+    destination: Path | None = None
+
+    @property
+    def run_id(self) -> str:
+        """The directory's name."""
+        return self.path.name
+
+    @property
+    def name_in_store(self) -> str:
+        """`<family>/<run>`, as records and manifests name it."""
+        return f"{self.path.parent.name}/{self.run_id}"
+
+    @property
+    def history_path(self) -> Path:
+        """The history: `history.jsonl` during the run, the compressed file afterwards."""
+        recorded = self.file(HISTORY)
+        packed = self.file(PACKED)
+        if packed.exists() and not recorded.exists():
+            return packed
+        return recorded
+
+    @property
+    def report_path(self) -> Path:
+        """Where the HTML page goes."""
+        return self.path / "report.html"
+
+    def file(self, name: str) -> Path:
+        """Return the path of a file or folder in the run, which need not exist; `name` may have folders.
+
+        Raises:
+            UsageError: It is outside the run, is a link, lies behind one, or is neither a file nor a folder.
+        """
+        path = self.path
+        for part in Path(name).parts:
+            if part in ("..", "/") or "\0" in part:
+                raise UsageError(f"{name!r} is not a path inside {self.path}.")
+            path = path / part
+            if not os.path.lexists(path):
+                continue
+            kind = stat.S_IFMT(path.lstat().st_mode)
+            if kind == stat.S_IFLNK:
+                raise UsageError(f"{path} is a symbolic link, and no link in a run directory is followed.")
+            if kind not in (stat.S_IFREG, stat.S_IFDIR):
+                raise UsageError(f"{path} is no file.")
+        return path
+
+    def read_optional(self, name: str) -> bytes:
+        """Return a file's content; b"" if it is missing, unreadable, behind a link, or too large (with a warning)."""
+        try:
+            return read_bounded(self.file(name))
+        except (OSError, UsageError) as error:
+            if isinstance(error, OSError) and error.errno == errno.EFBIG:
+                warn(f"{self.path / name} is ignored: {error.strerror}.")
+            return b""
+
+    def first_log_entry(self) -> dict[str, Any]:
+        """Return the first line of log.jsonl: when the run began, and with which versions; {} without one."""
+        first_line, _, _ = self.read_optional("log.jsonl").partition(b"\n")
+        try:
+            return msgspec.json.decode(first_line, type=dict[str, Any])
+        except (msgspec.MsgspecError, RecursionError):
+            return {}
+
+    def plan(self) -> Plan:
+        """Read the stored plan.
+
+        Raises:
+            UsageError: There is none, or it is broken.
+        """
+        plan = self.decode("plan.json", Plan)
+        if max(plan.nodes, plan.concurrency) > _MEMBERS_MAX:
+            raise UsageError(f"{self.path / 'plan.json'}: is broken: it has over {_MEMBERS_MAX:,} nodes or clients.")
+        return plan
+
+    def result(self) -> Result:
+        """Read the stored verdict.
+
+        Raises:
+            UsageError: There is none, or it is broken.
+        """
+        return self.decode("verdict.json", Result)
+
+    def product(self) -> dict[str, str]:
+        """Read what exactly was tested: product, version, image and digest; {} where that was not recorded."""
+        try:
+            return self.decode("product.json", dict[str, str])
+        except UsageError:
+            return {}
+
+    def client_failures(self) -> str:
+        """Return the last error that was logged about client programs or the system's file; "" if there is none."""
+        text = self.read_optional("clients.log").decode(errors="replace")
+        errors = re.findall(r" ERROR (?:client program|system file): (.*)", text)
+        return errors[-1] if errors else ""
+
+    def write_plan(self, plan: Plan) -> None:
+        """Write plan.json, and remember that the user runs this plan. Raises `StoreError`, as `write` does."""
+        self.write("plan.json", plan.to_json())
+        with contextlib.suppress(UsageError):  # a plan that cannot be read back cannot be shrunk either
+            trust.remember(self.plan())
+
+    def write_json(self, name: str, value: object) -> None:
+        """Write a value as indented JSON, as `write` does."""
+        self.write(name, msgspec.json.format(msgspec.json.encode(value), indent=2) + b"\n")
+
+    def write(self, name: str, content: bytes, *, is_external: bool = False) -> Path:
+        """Write a file atomically and without secrets. A link of that name is replaced, not followed.
+
+        Args:
+            name: It may include folders.
+            is_external: Whether another program wrote the content (see `base/redaction.py`).
+
+        Raises:
+            StoreError: It names the file and the reason.
+        """
+        if not name.endswith(".gz"):
+            content = redact_file(content, is_external=is_external)
+        target = self.path / name
+        temporary = f".{target.name}.part"
+        try:
+            with self._open_folder(Path(name).parent) as folder:
+                with contextlib.suppress(FileNotFoundError):  # left by a killed harness, or a planted link
+                    os.unlink(temporary, dir_fd=folder)
+                try:
+                    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o666, dir_fd=folder)
+                    with os.fdopen(descriptor, "wb") as file:
+                        file.write(content)
+                        file.flush()
+                        os.fsync(file.fileno())
+                    os.replace(temporary, target.name, src_dir_fd=folder, dst_dir_fd=folder)
+                except OSError:
+                    with contextlib.suppress(OSError):
+                        os.unlink(temporary, dir_fd=folder)
+                    raise
+        except OSError as error:
+            raise StoreError(f"{target}: cannot be written: {error.strerror}.") from error
+        return target
+
+    @contextlib.contextmanager
+    def _open_folder(self, name: Path) -> Iterator[int]:
+        """Open a subfolder, creating it if needed. Each level is opened with O_NOFOLLOW to prevent symlink races."""
+        self.path.mkdir(parents=True, exist_ok=True)
+        with contextlib.ExitStack() as stack:
+            folder = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
+            stack.callback(os.close, folder)
+            for part in name.parts:
+                with contextlib.suppress(FileExistsError):
+                    os.mkdir(part, dir_fd=folder)
+                folder = os.open(part, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=folder)
+                stack.callback(os.close, folder)
+            yield folder
+
+    def pack_history(self) -> None:
+        """Compress the history. Only the process that recorded it may call this, once nothing more is recorded.
+
+        A process that is killed meanwhile, or a full disk, leaves the history as it was recorded.
+        """
+        with contextlib.suppress(OSError, StoreError, UsageError):
+            recorded = self.file(HISTORY)
+            self.write(PACKED, pack(recorded))
+            recorded.unlink()
+
+    def log(self, event: str, **facts: Any) -> None:
+        """Append one line to log.jsonl, with the wall clock. A full disk must not abort the run."""
+        entry = {"at": clock.utc_now().isoformat(timespec="milliseconds"), "event": event}
+        for name, fact in facts.items():
+            entry[name] = escape_unencodable(redact(fact)) if isinstance(fact, str) else fact
+        line = msgspec.json.encode(entry)
+        with contextlib.suppress(OSError, UsageError), self.file("log.jsonl").open("ab") as file:
+            file.write(line + b"\n")
+
+    def durations(self) -> list[tuple[str, float]]:
+        """List every phase and every checker with the seconds that it took, the longest first."""
+        starts: list[tuple[str, datetime]] = []
+        with contextlib.suppress(msgspec.MsgspecError, KeyError, ValueError):
+            for line in self.read_optional("log.jsonl").splitlines():
+                entry = msgspec.json.decode(line)
+                if entry["event"] in ("phase", "checker", "end"):
+                    starts.append((str(entry.get("name", "")), datetime.fromisoformat(entry["at"])))
+        durations = []
+        for (name, began), (_, next_began) in pairwise(starts):
+            durations.append((name, (next_began - began).total_seconds()))
+        return sorted(durations, key=lambda duration: duration[1], reverse=True)
+
+    def decode(self, name: str, kind: type[T]) -> T:
+        """Read a JSON file of the run as a value of type `kind`.
+
+        Raises:
+            UsageError: It is missing, a link, too large or malformed.
+        """
+        file = self.file(name)
+        try:
+            content = read_bounded(file)
+            value = msgspec.json.decode(content, type=kind)
+        except OSError as error:
+            raise UsageError(f"{file}: cannot be read: {error.strerror}.") from error
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+            raise UsageError(f"{file}: is broken: {error}.") from error
+        if re.search(rb"\d{19}", content) and _has_huge_integer(value):  # the search only saves time
+            raise UsageError(f"{file}: is broken: a time or a count does not fit into 64 bits.")
+        return value
+
+
+def _has_huge_integer(value: object) -> bool:
+    """Whether a time or a count would overflow. Seeds and untyped fields, such as a client's values, are exempt."""
+    if isinstance(value, msgspec.Struct):
+        types = type(value).__annotations__
+        value = [getattr(value, name) for name in types if "Any" not in str(types[name]) and name != "seed"]
+    elif isinstance(value, dict):
+        value = list(value.values())
+    if isinstance(value, list | tuple):
+        return any(map(_has_huge_integer, value))
+    return isinstance(value, int) and value.bit_length() > 63
+
+
+def create_run(store: Path, plan: Plan, run_id: str = "") -> Run:
+    """Make a fresh run directory for a plan, with its plan.json, and point the `latest` links at it.
+
+    Args:
+        run_id: Its name, if a worker has chosen one already.
+
+    Raises:
+        StoreError: It names the directory and the reason.
+    """
+    run = create_folder(store, f"{short_name(plan.system)}-{plan.workload}", run_id)
+    run.write_plan(plan)
+    _update_link(run, store / "latest", Path(run.path.parent.name) / run.run_id)
+    return run
+
+
+def create_folder(store: Path, family: str, run_id: str = "") -> Run:
+    """Make a fresh directory `store/<family>/<utc time>-<id>`, and point its family's `latest` at it.
+
+    Raises:
+        StoreError: It names the directory and the reason.
+    """
+    name = run_id or f"{clock.utc_now():%Y%m%dT%H%M%S}-{secrets.token_hex(3)}"
+    run = Run(store / family / name)
+    if os.path.islink(store / family):  # noqa: PTH114 - Path raises if the store is inaccessible
+        raise StoreError(f"{store / family} is a symbolic link, and no link in a store is followed.")
+    try:
+        run.path.mkdir(parents=True)
+    except OSError as error:
+        raise StoreError(f"{run.path}: the run directory cannot be made: {error.strerror}.") from error
+    _update_link(run, store / family / "latest", Path(name))
+    return run
+
+
+def open_run(path: Path) -> Run:
+    """Open an existing run directory.
+
+    Raises:
+        UsageError: It is not one.
+    """
+    if not (path / "plan.json").is_file():
+        raise UsageError(f"{path} is not a run directory: it has no plan.json.")
+    return Run(path.resolve())
+
+
+def reject_planted_link(output: Path) -> None:
+    """Raise `UsageError` if an output file is a link that leads out of a directory with a plan, index or history."""
+    leads_out = not Path(os.path.realpath(output)).is_relative_to(os.path.realpath(output.parent))
+    patterns = ("plan.json", "hunt.json", "index.jsonl", "history.*")
+    if output.is_symlink() and leads_out and any(any(output.parent.glob(pattern)) for pattern in patterns):
+        raise UsageError(f"{output} is a symbolic link, and no link in a run directory is followed.")
+
+
+def find_runs(store: Path) -> list[Path]:
+    """List the run directories of a store, newest last."""
+    folders = [plan.parent for plan in store.glob("*/*/plan.json") if not plan.parent.is_symlink()]
+    return sorted(folders, key=lambda folder: folder.name)
+
+
+def latest_run(store: Path) -> Path:
+    """Find the directory of the run that began last.
+
+    Raises:
+        UsageError: The store has no run.
+    """
+    if (store / "latest" / "plan.json").is_file():
+        return store / "latest"
+    folders = find_runs(store)  # the link may be gone, or the file system may have no links
+    if not folders:
+        raise UsageError(f"There is no run in {store} yet. Make one with `splitbrain run`, or name a directory.")
+    return folders[-1]
+
+
+def _update_link(run: Run, link: Path, target: Path) -> None:
+    """Atomically point a symbolic link at a run. On file systems without links, there is no `latest`."""
+    temporary = run.path / ".latest"
+    with contextlib.suppress(OSError):
+        temporary.symlink_to(target)
+        temporary.replace(link)
+
+
+def default_store() -> Path:
+    """Return $SPLITBRAIN_STORE, or else ./store."""
+    return Path(os.environ.get("SPLITBRAIN_STORE") or "store")

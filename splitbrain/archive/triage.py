@@ -1,0 +1,397 @@
+"""Decides which findings of a store are new. The decision depends only on the records and the marks.
+
+| state | rule |
+|---|---|
+| new | fails in the newest night, and not in the 29 nights before; or it was resolved (a *regression*) |
+| open | failed before, and is neither marked nor resolved |
+| flaky | open, and since it began some runs of the same plan passed |
+| known | the configuration does not promise it, the night expects it, or somebody marked it |
+| resolved | failed before, but not in the last 10 nights that tested it |
+| untested | most runs of one of its plans prove nothing in the newest night, or none shows what it should |
+
+Only nights with runs count. A night without runs is not evidence, so a weekend makes nothing new.
+
+A finding that fails is new until there is evidence for a milder state: a mark or a missing promise for "known", a
+failure on an earlier day for "open", ten nights of decided runs for "resolved". Repeating a night is no earlier day.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import date, datetime, timedelta
+from typing import Final, Literal
+
+import msgspec
+
+from splitbrain.archive.marks import KnownFinding
+from splitbrain.archive.record import (
+    BETWEEN_NIGHTS,
+    Record,
+    RunConfiguration,
+    day_of,
+    finding_id,
+    format_settings,
+)
+from splitbrain.verdicts.verdict import are_enough_decided
+
+State = Literal["new", "open", "flaky", "untested", "resolved", "known"]
+STATES: Final[tuple[State, ...]] = ("new", "open", "flaky", "untested", "resolved", "known")
+"""In the order in which a reader needs them."""
+URGENT: Final = ("new", "open", "flaky", "untested")
+WINDOW: Final = 30
+"""Nights that are looked at."""
+RESOLVED_AFTER: Final = 10
+"""Nights without a failure that resolve a finding."""
+_Z: Final = 1.959964
+"""Standard deviations on either side that hold 95 % of a normal distribution."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class TriagedFinding:
+    """A finding with its state.
+
+    Attributes:
+        state: See the module docstring.
+        configuration, fault: Where it was found.
+        anomaly: What was found; "" for an untested combination.
+        headline: The finding in a few words.
+        since, last: The first and the last night in which it failed, or proved nothing.
+        failed, runs: It failed in `failed` of the `runs` decided runs since it began, at most 30 nights back.
+        tonight: Whether it failed in the newest night.
+        example: The newest run that shows it.
+        good: The newest run that passed before it began.
+        why: Why it is known or untested.
+        link: Where to read more.
+        has_returned: Whether it was resolved before it began this time.
+    """
+
+    state: State
+    configuration: RunConfiguration
+    fault: str
+    anomaly: str
+    headline: str
+    since: str
+    last: str
+    failed: int
+    runs: int
+    tonight: bool
+    example: Record
+    good: Record | None = None
+    why: str = ""
+    link: str = ""
+    has_returned: bool = False
+
+    @property
+    def word(self) -> str:
+        """Its state as it is shown."""
+        return "regression" if self.state == "new" and self.has_returned else self.state
+
+    @property
+    def id(self) -> str:
+        """Its name on the command line."""
+        return finding_id(self.configuration.key, self.fault, self.anomaly)
+
+
+@dataclass(frozen=True)
+class Triage:
+    """What there is to know about a store on its newest night.
+
+    Attributes:
+        nights: The nights with runs, oldest first, at most 30.
+        findings: By state, then by configuration.
+        records: The runs of these nights.
+        older: The runs of earlier nights.
+        missing: Dates between them without any run.
+        dropped: Combinations of configuration and fault that the night before tested, and the newest did not.
+    """
+
+    nights: tuple[str, ...] = ()
+    findings: tuple[TriagedFinding, ...] = ()
+    records: tuple[Record, ...] = ()
+    missing: tuple[str, ...] = ()
+    dropped: tuple[tuple[str, str], ...] = ()
+    older: tuple[Record, ...] = ()
+
+    def of(self, *states: str) -> list[TriagedFinding]:
+        """Select the findings in one of these states."""
+        return [finding for finding in self.findings if finding.state in states]
+
+
+@dataclass
+class _Failures:
+    """One kind of anomaly of a combination: how many runs failed in which night, and the newest of them."""
+
+    headline: str
+    nights: dict[int, int] = field(default_factory=dict)
+    example: Record | None = None
+    why_allowed: str = ""
+
+
+@dataclass
+class _RunSeries:
+    """The runs of one configuration under one kind of fault; nights are numbered."""
+
+    runs: dict[int, list[Record]] = field(default_factory=dict)
+    failures: dict[str, dict[bool, _Failures]] = field(default_factory=dict)
+    """By anomaly, then by whether it is allowed. That depends on the faults that happened in each run."""
+
+    def is_untested(self, night: int) -> bool:
+        return bool(self.find_untested(night))
+
+    def find_untested(self, night: int) -> list[Record]:
+        """Find the records of each variant whose runs mostly proved nothing. One variant is no evidence for another."""
+        by_variant: dict[tuple[object, ...], list[Record]] = {}
+        for record in self.runs.get(night, ()):
+            variant = (frozenset(record.variant.items()), record.finds)
+            by_variant.setdefault(variant, []).append(record)
+        untested = []
+        for records in by_variant.values():
+            if not _prove_enough(records):
+                untested += records
+        return untested
+
+    def count_decided(self, night: int) -> int:
+        return sum(record.decided for record in self.runs.get(night, ()))
+
+    def is_resolved(self, failed: int, until: int) -> bool:
+        """Whether enough nights after the night `failed`, and before the night `until`, tested it."""
+        tested = [
+            night for night in range(failed + 1, until) if self.count_decided(night) and not self.is_untested(night)
+        ]
+        return len(tested) >= RESOLVED_AFTER
+
+    def repeats(self, first: int, later: int) -> bool:
+        """Whether a night repeats an earlier one: on the same date, or soon after it across midnight."""
+        before = self.runs[first][-1]
+        after = self.runs[later][0]
+        pause = datetime.fromisoformat(after.at) - datetime.fromisoformat(before.at)
+        return day_of(after.date) == day_of(before.date) or pause < BETWEEN_NIGHTS
+
+    def add(self, night: int, record: Record) -> None:
+        self.runs.setdefault(night, []).append(record)
+        for found in record.findings:
+            by_allowed = self.failures.setdefault(found.anomaly, {})
+            why_allowed = record.explain_allowed(found)
+            failures = by_allowed.setdefault(bool(why_allowed), _Failures(found.headline))
+            failures.nights[night] = failures.nights.get(night, 0) + found.failed
+            failures.example = record
+            failures.why_allowed = why_allowed
+
+
+def _prove_enough(records: Sequence[Record]) -> bool:
+    """Whether the runs of one plan are evidence: one shows what it should, or else half of them are decided."""
+    if records[0].finds:
+        return any(record.shows_expected for record in records)
+    decided = sum(record.decided for record in records)
+    runs = sum(record.runs for record in records)
+    return are_enough_decided(decided, runs)
+
+
+def triage(records: Iterable[Record], marks: Iterable[KnownFinding] = (), until: str = "9999") -> Triage:
+    """Sort the findings of a store by what a reader has to do about them.
+
+    Args:
+        records: All runs, the oldest first.
+        marks: Findings that are known.
+        until: The night to look at; later ones are left out.
+    """
+    past = [record for record in _assign_nights(records) if record.date <= until]
+    nights = sorted({record.date for record in past})
+    if not nights:
+        return Triage()
+    night_numbers = {night: number for number, night in enumerate(nights)}
+    all_series: dict[tuple[str, str], _RunSeries] = {}  # by combination
+    for record in past:
+        all_series.setdefault(record.combination, _RunSeries()).add(night_numbers[record.date], record)
+
+    known = {mark.finding: mark for mark in marks}
+    newest = len(nights) - 1
+    findings: list[TriagedFinding] = []
+    dropped = []
+    for combination, series in all_series.items():
+        findings += _triage_anomalies(combination, series, nights, known)
+        if series.is_untested(newest):
+            findings.append(_triage_untested(series, nights))
+        if series.count_decided(newest - 1) and not series.runs.get(newest):
+            dropped.append(combination)
+    findings.sort(key=lambda finding: (STATES.index(finding.state), finding.configuration.key, finding.fault))
+
+    window = nights[-WINDOW:]
+    return Triage(
+        nights=tuple(window),
+        findings=tuple(findings),
+        records=tuple(record for record in past if record.date >= window[0]),
+        missing=tuple(_find_missing_days([day_of(night) for night in window])),
+        dropped=tuple(dropped),
+        older=tuple(record for record in past if record.date < window[0]),
+    )
+
+
+def _assign_nights(records: Iterable[Record]) -> Iterable[Record]:
+    """Where a date has several nights, put each single run into the one that began last before it."""
+    current = ""
+    for record in records:
+        current = max(current, record.night)
+        if not record.night and current.startswith(f"{record.date}T"):
+            yield msgspec.structs.replace(record, night=current)
+        else:
+            yield record
+
+
+def _triage_anomalies(
+    combination: tuple[str, str],
+    series: _RunSeries,
+    nights: Sequence[str],
+    known: Mapping[tuple[str, str, str], KnownFinding],
+) -> Iterable[TriagedFinding]:
+    """Yield one finding for each kind of anomaly that a combination showed within the window."""
+    for anomaly, by_allowed in series.failures.items():
+        mark = known.get((*combination, anomaly))
+        candidates = []
+        for failures in by_allowed.values():
+            finding = _triage_failures(anomaly, failures, series, nights, mark)
+            if finding is not None:
+                candidates.append(finding)
+        if candidates:
+            # Take the one that failed last. Within a night, an allowed failure must not hide a broken promise.
+            yield max(candidates, key=lambda finding: (finding.last, finding.state in URGENT))
+
+
+def _triage_untested(series: _RunSeries, nights: Sequence[str]) -> TriagedFinding:
+    """Build the finding for a combination that is untested in the newest night."""
+    newest = len(nights) - 1
+    untested = series.find_untested(newest)
+    first = newest
+    while series.is_untested(first - 1):
+        first -= 1
+    # Choose by seed, because runs of one second have no order, and shards must give the same summary as the whole.
+    example = max(reversed(untested), key=lambda record: (not record.decided, record.seed or 0))
+    headline = "Too little was tested to find more" if example.findings else example.headline
+    variants = _name_variants(untested, series.runs[newest])
+    reason = example.reason
+    if example.finds:
+        headline = "The expected anomaly did not show"
+        reason = f"No run showed {' or '.join(example.finds)}. {reason}".rstrip()
+    why = f"With {variants}: {reason}" if variants else reason
+    return TriagedFinding(
+        state="untested",
+        configuration=example.configuration,
+        fault=example.fault,
+        anomaly="",
+        headline=headline,
+        since=nights[first],
+        last=nights[newest],
+        failed=0,
+        runs=sum(record.runs for record in untested),
+        tonight=True,
+        example=example,
+        why=why,
+    )
+
+
+def _name_variants(some: Sequence[Record], records: Sequence[Record]) -> str:
+    """Say what sets some of the records apart from the others: "rate 1"; "" if all are of one variant."""
+    names = {name for record in records for name in record.variant}
+    differing = []
+    for name in sorted(names):
+        values = {record.variant.get(name) for record in records}
+        if len(values) > 1:
+            differing.append(name)
+    variants = set()
+    for record in some:
+        variants.add(format_settings({name: record.variant.get(name, "by default") for name in differing}))
+    return "; ".join(sorted(variants))
+
+
+def _triage_failures(
+    anomaly: str, failures: _Failures, series: _RunSeries, nights: Sequence[str], mark: KnownFinding | None
+) -> TriagedFinding | None:
+    """Decide the state of one finding. Returns None if it last failed before the window."""
+    failing = sorted(failures.nights)
+    newest = len(nights) - 1
+    last = failing[-1]
+    if newest - last >= WINDOW or failures.example is None:
+        return None
+
+    # Go back to the night in which it began: until a pause of a whole window, or one in which it was resolved.
+    begun = last
+    has_returned = False
+    for night in reversed(failing):
+        if begun - night >= WINDOW:
+            break
+        if series.is_resolved(night, until=begun):
+            has_returned = True
+            break
+        begun = night
+
+    first = max(begun, newest - WINDOW + 1)
+    failed = sum(count for night, count in failures.nights.items() if night >= first)
+    runs = sum(series.count_decided(night) for night in range(first, last + 1))
+
+    state: State = "new"
+    if series.is_resolved(last, until=newest + 1):
+        state = "resolved"
+    elif mark is not None or failures.why_allowed:
+        state = "known"
+    elif last < newest or not series.repeats(begun, last):
+        state = "flaky" if failed < runs else "open"
+
+    why = failures.why_allowed
+    link = ""
+    if mark is not None:
+        why = mark.reason
+        link = mark.link
+    return TriagedFinding(
+        state=state,
+        configuration=failures.example.configuration,
+        fault=failures.example.fault,
+        anomaly=anomaly,
+        headline=failures.headline,
+        since=nights[begun],
+        last=nights[last],
+        failed=failed,
+        runs=max(runs, failed),
+        tonight=last == newest,
+        example=failures.example,
+        good=_find_last_good(series, begun),
+        why=why,
+        link=link,
+        has_returned=has_returned,
+    )
+
+
+def _find_last_good(series: _RunSeries, before: int) -> Record | None:
+    """Find the newest valid run before a night."""
+    earlier_nights = [night for night in series.runs if night < before]
+    for night in sorted(earlier_nights, reverse=True):
+        for record in reversed(series.runs[night]):
+            if record.outcome == "valid":
+                return record
+    return None
+
+
+def _find_missing_days(nights: Sequence[str]) -> Iterable[str]:
+    """Yield the dates from the first to the last night that have no runs."""
+    day = date.fromisoformat(nights[0])
+    last = date.fromisoformat(nights[-1])
+    while day < last:
+        if day.isoformat() not in nights:
+            yield day.isoformat()
+        day += timedelta(days=1)
+
+
+def estimate_share(failed: int, runs: int) -> tuple[float, float]:
+    """Return the Wilson score interval, which holds the true share of failing runs with 95 % confidence.
+
+    >>> tuple(round(bound, 2) for bound in estimate_share(6, 24))
+    (0.12, 0.45)
+    """
+    if runs == 0:
+        return 0.0, 1.0
+    share = failed / runs
+    middle = share + _Z**2 / (2 * runs)
+    reach = _Z * math.sqrt(share * (1 - share) / runs + _Z**2 / (4 * runs**2))
+    scale = 1 + _Z**2 / runs
+    return max(0.0, (middle - reach) / scale), min(1.0, (middle + reach) / scale)
