@@ -63,6 +63,7 @@ class BankWorkload(Workload):
     summary: str = "transfers between accounts and reads of all balances; judged for a wrong total and for overdrafts"
     operations: frozenset[str] = frozenset({"transfer", "read"})
     options: tuple[Option, ...] = (ACCOUNTS,)
+    allows_further_writes = True
     varies = {"accounts": (8, 2)}
 
     def header(self, plan: Plan) -> Header:

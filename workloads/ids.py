@@ -33,6 +33,7 @@ class IdsWorkload(Workload):
     summary: str = "ids from a counter; judged for ids that were given out twice"
     operations: frozenset[str] = frozenset({"increment"})
     options: tuple[Option, ...] = ()
+    allows_further_writes = True
 
     def header(self, plan: Plan) -> Header:
         return Header(splitbrain=1, model="counter", workload=self.name, plan=plan.digest())

@@ -65,7 +65,7 @@ class Workload:
 
     @property
     def allows_further_writes(self) -> bool:
-        """Whether its writes may be sent again after the final reads, also to unused keys, to see if they work."""
+        """Whether its writes may be sent again after the final reads, by a new client, to see if they work."""
         return self.is_audited
 
     def find_needed(self, plan: Plan) -> frozenset[str]:

@@ -80,6 +80,8 @@ class Recovery:
         self._probes = probes
         self._began_s = run.now_s()
         self._faults = fault_windows(run.recorder.events)
+        heals_s = [self._began_s if fault.stop_ns is None else fault.stop_ns / 1e9 for fault in self._faults]
+        self._healed_s = max(heals_s, default=self._began_s)
 
     async def wait_for(self, phase: Phase) -> None:
         """Poll the probes of a phase one after another, each on all its nodes at once.
@@ -113,7 +115,10 @@ class Recovery:
             return deadline_s
         # The final reads may have used up a declared limit. An election at that moment must not fail a probe.
         election_s = min(lifecycle.elect_s, lifecycle.recovery.seconds)
-        return max(deadline_s, run.now_s() + max(election_s, lifecycle.grace_s, run.servers.restart_s))
+        grace_s = lifecycle.grace_s
+        if lifecycle.recovery.kind == "default":  # nobody is blamed, so the rest of the main phase counts as waiting
+            grace_s -= self._began_s - self._healed_s
+        return max(deadline_s, run.now_s() + max(election_s, grace_s, run.servers.restart_s))
 
     async def _poll(self, probe: Probe, node: str, deadline_s: float) -> ProbeResult:
         run = self._run
@@ -153,7 +158,7 @@ class Recovery:
             is_required=probe.phase == "confirm",
             ending=ending,
             problem=redact(problem),
-            waited_s=round(run.now_s() - self._began_s, 3),
+            waited_s=round(run.now_s() - self._healed_s, 3),
             failed_s=failed_s,
             last_lines=redact(quote_log(log)) if log else "",
         )

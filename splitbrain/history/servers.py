@@ -121,7 +121,7 @@ class ProbeResult(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True)
         probe: Its name.
         is_required: Whether it must pass for the run to be valid.
         problem: A clause that says why it last failed; "" if it passed.
-        waited_s: From the end of the phase "heal" until the wait ended.
+        waited_s: From the end of the last fault, or else of the main phase, until the wait ended.
         failed_s: When it was last asked and failed, on the history's clock; None if that never happened.
         last_lines: The end of the node's log, if it did not pass.
     """

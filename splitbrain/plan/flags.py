@@ -33,8 +33,11 @@ FLAGS: Final = {
 
 
 THRESHOLDS: Final = {
-    "recovery_s_max": ("--recovery-max", "longest time between the end of a fault and the next success"),
-    "unavailable_s_max": ("--unavailable-max", "longest time without a success while clients send operations"),
+    "recovery_s_max": ("--recovery-max", "longest time for reads and for writes to recover after a fault"),
+    "unavailable_s_max": (
+        "--unavailable-max",
+        "longest time without a successful read, or write, while clients send them",
+    ),
     "success_share_min": ("--success-min", "smallest share of operations that must succeed, such as 0.5"),
 }
 """For each field of `Thresholds`: its flag and its help text."""

@@ -39,8 +39,8 @@ class Thresholds(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_onl
     """The availability that a run must reach from the main phase on. None means no requirement.
 
     Attributes:
-        recovery_s_max: The longest time from lifting a fault to the first success of an operation begun after that.
-        unavailable_s_max: The longest time without a success while clients were sending operations.
+        recovery_s_max: The longest time from healing a fault until reads, and writes, are back at their success rate.
+        unavailable_s_max: The longest time without a successful read, or write, while clients were sending them.
         success_share_min: The smallest share of operations that must succeed.
     """
 
@@ -112,8 +112,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         combine: Whether faults of different kinds may overlap.
         episodes: The episodes to draw faults from (`faults/schedule/episodes.py`), if `nemesis` has their kinds. They
             replace the five fields above. A plan that says nothing about faults gets the default episodes.
-        quiet_s: The pause between the final heal and the final reads. `runs/probes.py` adapts it to a real
-            cluster.
+        quiet_s: The pause between the final heal and the final reads. `runs/probes.py` adapts it to the cluster.
         options: The options of the system, the workload and the environment, by name.
         check_budget_s: The deadline for all checkers together.
         check: The guarantees or the isolation level to check. Empty for those of the workload. A system guarantees
