@@ -275,7 +275,12 @@ def fingerprint_variables(text: str, implicit: Iterable[str]) -> dict[str, str]:
 def _fingerprint(name: str) -> str:
     """A 16-bit hash detects nearly every change. A credential may be renewed, so it need only be set."""
     value = os.environ.get(name, "")
-    if value and passwords.is_credential_name(name):
+    # A name such as LEADER_KEY may also say which object a command changes.
+    if (
+        value
+        and passwords.is_credential_name(name)
+        and re.search("(?i)pass|pwd|token|secret|(?:api|access)_?key", name)
+    ):
         return "set"
     return value and hashlib.sha256(os.fsencode(value)).hexdigest()[:4]
 

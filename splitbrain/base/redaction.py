@@ -191,6 +191,7 @@ def add(value: str, label: str = "") -> None:
         if spelling.strip(" *"):
             if spelling not in _secrets:
                 _secrets[spelling] = _Secret(spelling)
+            _secrets[spelling].is_distinctive = _is_distinctive(spelling)  # it may only have been a guess so far
             _secrets[spelling].labels.add(label.lower())
 
 

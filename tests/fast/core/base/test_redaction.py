@@ -108,3 +108,8 @@ def test_neither_values_nor_verdicts_are_changed(tmp_path):
     assert (event["value"], event["error"]) == (["Canary42x", 12345678], "mismatch: ***")
     verdict = b'{"outcome": "violation", "seed": 12345678, "reason": "%s"}'
     assert run.write("verdict.json", verdict % b"Canary42x").read_bytes() == verdict % b"***"
+
+
+def test_a_password_in_a_variable_is_redacted_from_reports_although_it_was_first_only_guessed():
+    redaction.add_environment({"U": "db://a:Canary42x@h"})
+    assert redaction.redact_report("it said Canary42x") == "it said ***"
