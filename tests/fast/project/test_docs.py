@@ -85,6 +85,7 @@ def test_the_index_names_every_page_of_docs() -> None:
 def example_sources() -> list[str]:
     suffixes = {".py", ".toml"}
     files = [*(ROOT / "examples").rglob("*"), *(ROOT / "system_under_test").glob("*.py")]
+    files.append(ROOT / "tests/fast/project/test_extension_points.py")  # for ARCHITECTURE.md
     return [path.read_text(encoding="utf-8") for path in files if path.suffix in suffixes]
 
 

@@ -1,0 +1,73 @@
+"""The samples of ARCHITECTURE.md work if they are registered as it says."""
+
+from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import asynccontextmanager
+from typing import ClassVar
+
+from splitbrain import run_plan
+from splitbrain.harness.health.exemptions import Exemption
+from splitbrain.harness.health.recorded_run import RecordedRun, Requirement
+from splitbrain.harness.judging import exemptions
+from splitbrain.harness.judging.exemptions import CheckedRun
+from splitbrain.harness.runs import controller
+from splitbrain.harness.runs.monitors import catalogue
+from splitbrain.harness.runs.monitors.monitor import Monitor
+from splitbrain.harness.runs.recovery import Probe
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.plan import Plan
+from splitbrain.verdicts.result import Gap
+
+
+def skewed_leases(run: CheckedRun) -> Iterator[Exemption]:
+    """Stale reads are expected once a clock was skewed."""
+    for fault in run.faults:
+        if fault.facts.effect == "shifts clocks":
+            yield Exemption(reason=f"leases may outlast {fault.id}", kinds=["stale-read"], from_ns=fault.start_ns)
+
+
+class HasLeader(Probe):
+    """Some node leads."""
+
+    name = "has leader"
+
+    async def ask(self, node: str) -> str:
+        status = await self.run.servers.cluster_status()
+        return "" if status.leader else "no node leads"
+
+
+def _need_a_sample(run: RecordedRun) -> Iterator[Gap]:
+    if run.find_marker("sample") is None:
+        yield Gap("No sample was taken.", "Raise --time-limit.")
+
+
+class Sampler(Monitor):
+    """Records who leads at the end of the main phase."""
+
+    requirements: ClassVar[Mapping[str, Requirement]] = {"samples": Requirement([_need_a_sample])}
+
+    @staticmethod
+    def applies_to(plan: Plan) -> bool:
+        return "membership" in plan.nemesis
+
+    @asynccontextmanager
+    async def during_main(self) -> AsyncIterator[None]:
+        yield
+        status = await self.run.servers.cluster_status()
+        self.run.recorder.record(Op(process=NEMESIS, type="info", f="sample", value=status.leader))
+
+
+def test_the_exemption_makes_stale_reads_expected(monkeypatch):
+    monkeypatch.setattr(exemptions, "SOURCES", [skewed_leases])
+    skew = {"kind": "clock-skew", "at_s": 0.0, "target": "n1", "offset_ms": 10}
+    result = run_plan({"time_limit_s": 1, "faults": [skew], "options": {"read": "follower", "keys": 1}}).result
+    [finding] = [finding for finding in result.findings if finding.kind.name == "stale-read"]
+    assert (finding.promised, finding.reason) == (False, "leases may outlast clock-skew-1")
+
+
+def test_the_probe_and_the_monitor_take_part_in_a_run(monkeypatch):
+    monkeypatch.setattr(controller, "PROBES", [*controller.PROBES, HasLeader])
+    monkeypatch.setattr(catalogue, "MONITORS", [*catalogue.MONITORS, Sampler])
+    finished = run_plan({"time_limit_s": 3, "rate": 50, "nemesis": ["membership"]})
+    finished.assert_valid()
+    assert finished.servers.probes[-1].probe == "has leader"
+    assert [op.value for op in finished.history.fault_events if op.f == "sample"] == [finished.servers.leaders[-1]]
