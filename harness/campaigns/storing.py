@@ -17,7 +17,7 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.archive.record import Record
-from splitbrain.archive.store import Run, create_run
+from splitbrain.archive.store import FORMAT_FILE, Run, create_run
 from splitbrain.base import shutdown
 from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.harness.campaigns.cases import Case, CaseResult
@@ -35,7 +35,7 @@ PATH_PART: Final = re.compile(r"(?!\.)[^/\\\x00-\x1f]{1,200}")
 DEPTH_MAX: Final = 8
 WRITTEN_FIRST: Final = ("verdict.json", "log.jsonl", "story.json", "history.jsonl.gz")
 """The files that matter most, in case the disk fills up."""
-CLIENT_FILES: Final = ("plan.json", "record.jsonl")
+CLIENT_FILES: Final = (FORMAT_FILE, "plan.json", "record.jsonl")
 """Files that only the client writes."""
 
 

@@ -14,7 +14,7 @@ import msgspec
 
 from splitbrain.archive import index
 from splitbrain.archive.marks import KNOWN, read_marks
-from splitbrain.archive.store import Run
+from splitbrain.archive.store import Run, open_run
 from splitbrain.archive.triage import triage
 from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.base.output import warn
@@ -74,7 +74,7 @@ def _write_linked(source: Path, name: str, target: Path) -> str:
     try:
         folder = Run(source).file(name)
         hunt = read_hunt(folder)
-        page = write_hunt(hunt, target / name) if hunt else write_run(Run(folder), target / name)
+        page = write_hunt(hunt, target / name) if hunt else write_run(open_run(folder), target / name)
     except UsageError as error:
         warn(f"A report is left out. {error}")
         return ""

@@ -16,11 +16,10 @@ import msgspec
 
 from splitbrain.archive import index
 from splitbrain.archive.record import DECIDED, Record, RecordedAnomaly, RunConfiguration
-from splitbrain.archive.store import Run
+from splitbrain.archive.store import FORMAT, Run
 from splitbrain.base.errors import PlanError, StoreError, UsageError
 from splitbrain.base.system_files import short_name
 from splitbrain.harness.clients.choices import forget_values
-from splitbrain.harness.publishing.stories import complete_result
 from splitbrain.harness.runs.resolve import find_system, select
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE
@@ -227,7 +226,7 @@ def _find_default_options(plan: Plan) -> dict[str, Setting]:
 def _list_findings(result: Result) -> Iterator[RecordedAnomaly]:
     """Yield each kind of anomaly, once for each of its signatures. Unclear ones are neither bugs nor expected."""
     anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
-    for finding in merge_symptoms(complete_result(result)):
+    for finding in merge_symptoms(result):
         if finding.is_unclear:
             continue
         name = finding.kind.name
@@ -239,12 +238,12 @@ def _list_findings(result: Result) -> Iterator[RecordedAnomaly]:
 
 
 def add_missing_records(store: Path) -> None:
-    """Give a record to every judged run whose record is damaged or, as in older versions, missing."""
+    """Give a record to every judged run whose record is damaged or missing."""
     if not store.is_dir():
         return
     for entry in index.run_folders(store):
         run = Run(Path(entry.path))
-        if index.read_run(run.path):
+        if index.read_run(run.path) or run.read_format() != FORMAT:
             continue
         story = read_story(run)
         if story is None:
@@ -252,7 +251,7 @@ def add_missing_records(store: Path) -> None:
         try:
             record = make_record(run, run.plan(), run.result(), story)
         except (OSError, UsageError, msgspec.MsgspecError):
-            continue  # it was cut off, or comes from another version
+            continue  # it was cut off
         run.write(index.RECORD, record.to_line())
 
 

@@ -1,7 +1,7 @@
 """The store: one directory per run, written phase by phase, each file atomically.
 
     store/<system>-<workload>/<utc time>-<id>/
-        plan.json  history.jsonl  verdict.json  story.json  report.html  junit.xml  log.jsonl  nodes/<node>/…
+        format  plan.json  history.jsonl  verdict.json  story.json  report.html  junit.xml  log.jsonl  nodes/<node>/…
         faults.json (what each kind of fault does)
         certificates/  product.json (version and image of a product)  clients.log (what client libraries logged)
     store/<system>-<workload>/latest and store/latest link to the newest.
@@ -22,6 +22,7 @@ import errno
 import os
 import re
 import secrets
+import shlex
 import stat
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -44,6 +45,10 @@ from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Result
 
 T = TypeVar("T")
+FORMAT: Final = 2
+"""The version of a run directory's files. Raise it when a change would misread the runs that are already stored."""
+FORMAT_FILE: Final = "format"
+"""Holds that number. A run directory without this file has format 1."""
 _MEMBERS_MAX: Final = 10_000
 """Readers of a plan make lists of its nodes and clients. No run has this many."""
 NO_ACCESS_TO_LOGS: Final = "no-access-to-logs"
@@ -127,6 +132,11 @@ class Run:
         except (msgspec.MsgspecError, RecursionError):
             return {}
 
+    def read_format(self) -> int:
+        """Return the format in which the run was stored."""
+        number = self.read_optional(FORMAT_FILE)[:9].strip()
+        return int(number) if number.isdigit() else 1
+
     def plan(self) -> Plan:
         """Read the stored plan.
 
@@ -161,6 +171,7 @@ class Run:
 
     def write_plan(self, plan: Plan) -> None:
         """Write plan.json, and remember that the user runs this plan. Raises `StoreError`, as `write` does."""
+        self.write(FORMAT_FILE, b"%d\n" % FORMAT)  # first, because plan.json makes a directory a run
         self.write("plan.json", plan.to_json())
         with contextlib.suppress(UsageError):  # a plan that cannot be read back cannot be shrunk either
             trust.remember(self.plan())
@@ -316,11 +327,18 @@ def open_run(path: Path) -> Run:
     """Open an existing run directory.
 
     Raises:
-        UsageError: It is not one.
+        UsageError: It is not one, or it has another format.
     """
     if not (path / "plan.json").is_file():
         raise UsageError(f"{path} is not a run directory: it has no plan.json.")
-    return Run(path.resolve())
+    run = Run(path.resolve())
+    if (number := run.read_format()) != FORMAT:
+        history = shlex.quote(str(path / run.history_path.name))
+        raise UsageError(
+            f"{path} is a run directory of format {number}, but this version of splitbrain reads only format {FORMAT}."
+            f" Its history can still be checked as a file: splitbrain check {history}"
+        )
+    return run
 
 
 def reject_planted_link(output: Path) -> None:

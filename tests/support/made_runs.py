@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.archive.store import Run
+from splitbrain.archive.store import FORMAT, FORMAT_FILE, Run
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.transactions import Transactions
@@ -239,6 +239,7 @@ def result_of(
 def write_run(folder: Path, history: History, result: Result) -> Run:
     """A run directory with plan, history and verdict, as a run leaves it."""
     run = Run(folder)
+    run.write(FORMAT_FILE, str(FORMAT).encode())
     run.write("plan.json", msgspec.json.encode(result.plan))
     lines = [msgspec.json.encode(history.header), *(msgspec.json.encode(op) for op in history.events)]
     run.write("history.jsonl", b"\n".join(lines) + b"\n")

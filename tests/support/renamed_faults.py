@@ -71,7 +71,7 @@ def compare_judgements(name: str, damaged_run: Path, folder: Path, monkeypatch: 
 def record_damaged_run(folder: Path) -> Path:
     """Record DAMAGED_STORE in a folder, with its plan."""
     finished = execute(resolve(DAMAGED_STORE), folder)
-    finished.run.write("plan.json", finished.plan.to_json())
+    finished.run.write_plan(finished.plan)
     return folder
 
 

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.archive.store import Run, default_store, find_runs
+from splitbrain.archive.store import FORMAT, Run, default_store, find_runs
 from splitbrain.base.errors import UsageError
 from splitbrain.base.output import escape_line
 from splitbrain.interfaces.arguments import Parser, add_store
@@ -37,6 +37,8 @@ def print_runs(store: Path) -> None:
 
 
 def _describe(run: Run) -> str:
+    if (number := run.read_format()) != FORMAT:
+        return f"unsupported format {number}: its history can still be checked as a file"
     try:
         result = run.result()
     except UsageError:

@@ -134,3 +134,26 @@ def test_cleanup_takes_the_id_of_a_run_from_its_directory(tmp_path):
     (tmp_path / "latest").symlink_to("some-id")
     for text in ("some-id", f"{tmp_path}/some-id/", f"{tmp_path}/latest"):
         assert cleanup.build_parser().parse_args(["--run", text]).run == "some-id"
+
+
+@pytest.mark.parametrize("command", ["show", "check", "replay", "shrink"])
+def test_another_format_is_rejected_with_a_command_that_checks_the_history(run: Run, command: str, capsys) -> None:
+    run.pack_history()
+    run.file("format").unlink()
+    assert main([command, str(run.path)]) == 254
+    message = capsys.readouterr().err
+    assert "of format 1" in message
+    assert main(message.partition("as a file: splitbrain")[2].split()) == 1
+
+
+def test_a_run_of_another_format_does_not_hide_the_rest_of_its_store(run: Run, capsys) -> None:
+    store = run.path.parents[1]
+    other = Run(store / "family" / "20200101T000000-000000")
+    for name in ("plan.json", "verdict.json", "story.json"):
+        other.write(name, b'{"unknown": 1}')
+    capsys.readouterr()
+    assert main(["show", str(store)]) == 0
+    first, second = capsys.readouterr().out.splitlines()
+    assert "unsupported format 1" in first
+    assert "violation" in second
+    assert main(["runs", "index", "--store", str(store)]) == 0
