@@ -153,7 +153,7 @@ class NightSummary:
         return text
 
     def _count_undecided_runs(self) -> int:
-        records = [record for record in self.records if record.kind != "bugs"]
+        records = list(self.records)
         if self.exit_code("new") != 2:  # a run with a violation proved something, unless its gaps may fail the night
             records = [record for record in records if record.runs > 1 or not record.findings]
         return sum(record.runs - record.decided for record in records)

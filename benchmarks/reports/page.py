@@ -27,6 +27,7 @@ from splitbrain.harness.publishing.pages import write_history_page
 from splitbrain.history import History
 from splitbrain.history.reader import read_history
 from splitbrain.reports.story import StorySources, build_story
+from splitbrain.verdicts.fault_facts import find_facts
 from splitbrain.verdicts.result import Counts, FaultEvidence, Result
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
@@ -111,6 +112,7 @@ def invent_result(history: History) -> Result:
             start_ns=end_ns * number // 5,
             stop_ns=end_ns * number // 5 + end_ns // 12,
             proven=True,
+            facts=find_facts("partition"),
         )
         for number in (1, 2, 3)
     )

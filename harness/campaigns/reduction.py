@@ -35,7 +35,6 @@ from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.candidates import WantedAnomalies, choose_anomalies, find_wanted
 from splitbrain.harness.shrink.experiments import SINGLES_MAX, Experiments, TrialCount, TrialOutcome, describe_control
 from splitbrain.harness.shrink.regression import name_test, render_test
-from splitbrain.harness.shrink.replay import refuse_scenario
 from splitbrain.harness.shrink.search import reseed
 from splitbrain.harness.shrink.shrinker import PlanSize, ShrinkResult, run_exactly, shrink_run
 from splitbrain.harness.shrink.suspects import (
@@ -112,10 +111,9 @@ def reduce_finding(
         report: Called with a line of progress.
 
     Raises:
-        UsageError: The run shows no such anomaly, or was made from a scenario file.
+        UsageError: The run shows no such anomaly.
         StoreError: The reduced run cannot be written.
     """
-    refuse_scenario(run)
     result = read_result(run)
     wanted = choose_anomalies(result, anomaly)
     if not environment_traits(plan.on).is_simulated:

@@ -20,7 +20,6 @@ from splitbrain.harness.judging.long_history import judge_long_file
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.judging.outcome import REFUTED
 from splitbrain.harness.judging.run_facts import read_failure, read_run_facts
-from splitbrain.harness.judging.suites import get_current_name
 from splitbrain.harness.judging.whole_history import judge_by_options
 from splitbrain.harness.publishing import keep, records, stories
 from splitbrain.harness.runs.read_back import read_and_judge
@@ -121,7 +120,7 @@ def _may_replace(stored: Result, result: Result, budget: Budget) -> bool:
     if result.outcome == "valid" or result.reason == REFUTED:
         return True
     decided = {verdict.checker for verdict in result.verdicts if verdict.answer != "unknown"}
-    broken = {get_current_name(verdict.checker) for verdict in stored.verdicts if verdict.answer == "invalid"}
+    broken = {verdict.checker for verdict in stored.verdicts if verdict.answer == "invalid"}
     return result.outcome == "violation" and broken <= decided and not budget.spent()
 
 

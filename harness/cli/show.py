@@ -260,7 +260,6 @@ def load_run(path: Path) -> LoadedRun:
     run = open_run(path)
     result = stories.read_result(run)
     stored = stories.load_stored(run, result)
-    result = stories.complete_result(result, stored.sources.history)
     story = build_story(result, stored.sources)
     decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None)
     return LoadedRun(

@@ -11,15 +11,13 @@ from msgspec.structs import replace
 from splitbrain.base import registry
 from splitbrain.base.errors import PlanError
 from splitbrain.checkers.core.kinds import COMMON_KINDS
-from splitbrain.checkers.core.protocol import Budget, Checker
-from splitbrain.checkers.core.symptoms import with_symptoms
+from splitbrain.checkers.core.protocol import Checker
 from splitbrain.harness.health.exemptions import Exemption, pick_exemption
 from splitbrain.harness.health.missing_data import LOST_DATA
 from splitbrain.harness.judging.exemptions import CheckedRun
 from splitbrain.harness.judging.suites import create_checkers
 from splitbrain.harness.judging.without_reads import CONFLICTING_UPDATES
-from splitbrain.history import History
-from splitbrain.promises.explain import Explanation, RunPromises
+from splitbrain.promises.explain import Explanation
 from splitbrain.verdicts.anomalies import (
     count_findings,
     count_symptoms,
@@ -28,11 +26,9 @@ from splitbrain.verdicts.anomalies import (
     rank_by_promise,
 )
 from splitbrain.verdicts.guarantees import TRANSACTIONS
-from splitbrain.verdicts.result import Finding, Result
+from splitbrain.verdicts.result import Finding
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict, answers_by_guarantee
 
-SYMPTOMS_S: Final = 10.0
-"""The time for finding the symptoms of a result that was stored without them."""
 EARLY: Final = "it was proven before any fault that allows it"
 
 
@@ -115,32 +111,6 @@ def _list_broken_guarantees(verdicts: Sequence[Verdict]) -> list[str]:
     return list(dict.fromkeys(broken))
 
 
-# ── results of older versions ────────────────────────────────────────────────────────────────────────────────────────
-
-
-def with_missing_findings(result: Result, promises: RunPromises | None, history: History | None) -> Result:
-    """Add findings to a result that was stored before results had them, and symptoms if its history is given.
-
-    Its kinds of anomalies have no cause, so they are replaced by those that the installed checkers declare.
-    """
-    kinds = {kind.name: kind for kind in list_installed_kinds()}
-    verdicts = [_upgrade_verdict(verdict, kinds) for verdict in result.verdicts]
-    if history is not None:
-        checkers = _create_installed_checkers()
-        budget = Budget(SYMPTOMS_S)
-        verdicts = [with_symptoms(history, verdict, checkers.get(verdict.checker), budget) for verdict in verdicts]
-
-    def explain(finding: Finding) -> Finding:
-        if promises is None:
-            return finding
-        faults = promises.match_faults({fault.kind: fault.facts for fault in result.faults})
-        return _with_explanation(finding, promises.explain_anomaly(faults, finding.kind, finding.guarantees))
-
-    findings = tuple(sorted(map(explain, count_findings(verdicts)), key=rank_by_promise))
-    symptoms = tuple(map(explain, count_symptoms(verdicts, findings)))
-    return replace(result, verdicts=tuple(verdicts), findings=findings, symptoms=symptoms)
-
-
 def list_installed_kinds() -> list[AnomalyKind]:
     """Return the kinds of anomalies that the installed checkers declare, one of each name."""
     kinds = {kind.name: kind for kind in (*COMMON_KINDS, CONFLICTING_UPDATES, LOST_DATA)}
@@ -156,15 +126,3 @@ def _create_installed_checkers() -> dict[str, Checker]:
         with suppress(PlanError, TypeError):  # a plug-in that is broken, or needs arguments
             [checkers[name]] = create_checkers([name])
     return checkers
-
-
-def _upgrade_verdict(verdict: Verdict, kinds: dict[str, AnomalyKind]) -> Verdict:
-    current = {kind.name: kinds.get(kind.name, kind) for kind in verdict.kinds}
-    for anomaly in verdict.anomalies:
-        if anomaly.name in kinds:
-            current[anomaly.name] = kinds[anomaly.name]
-    parts = tuple(_upgrade_verdict(part, kinds) for part in verdict.parts)
-    # The file has sorted the guarantees by name, but the most general one must come first.
-    names = sorted(verdict.guarantees, key=lambda name: name not in (TRANSACTIONS, verdict.checker))
-    guarantees = {name: verdict.guarantees[name] for name in names}
-    return replace(verdict, kinds=tuple(current.values()), parts=parts, guarantees=guarantees)

@@ -10,7 +10,7 @@ the help of a command does not load NumPy.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from splitbrain.base import registry
 from splitbrain.base.errors import PlanError, suggest_name
@@ -22,20 +22,6 @@ if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
     from splitbrain.checkers.models import Model
     from splitbrain.promises.table import PromiseTable
-
-_FORMER_CHECKERS: Final = {
-    "linearizable-mutex": "linearizability",
-    "linearizable-queue": "linearizability",
-    "linearizable-set": "linearizability",
-    "linearizable-stack": "linearizability",
-    "total-queue": "exactly-once",
-}
-"""Stored plans and verdicts may name these. Each has the checker that applies its rules now."""
-
-
-def get_current_name(checker: str) -> str:
-    """Return the checker that does the job of one that a stored plan or verdict names."""
-    return _FORMER_CHECKERS.get(checker, checker)
 
 
 def check_guarantee_names(flag: str, names: Sequence[str]) -> None:
@@ -49,14 +35,6 @@ def check_guarantee_names(flag: str, names: Sequence[str]) -> None:
         raise PlanError(f"{flag} names several isolation levels: keep the strongest.")
 
 
-def create_planned_checkers(plan: Plan) -> list[Checker]:
-    """Create the checkers that a plan names, which may be an old one. Raises `PlanError` as `create_checkers` does."""
-    names = list(plan.checkers)
-    if plan.workload == "set":  # it reads whole sets, which `linearizable-set` judged by the rules of `set-full`
-        names = ["set-full" if name == "linearizable-set" else name for name in names]
-    return create_checkers(list(dict.fromkeys(map(get_current_name, names))))
-
-
 def create_checkers(names: Sequence[str]) -> list[Checker]:
     """Create the checkers that a user named, as in ["durability", "read-your-writes+monotonic-reads"].
 
@@ -66,7 +44,7 @@ def create_checkers(names: Sequence[str]) -> list[Checker]:
         PlanError: There is no such checker.
     """
     checkers = []
-    for name in names:
+    for name in dict.fromkeys(names):
         checkers += [_create_registered(part) for part in name.split("+")]
     if len(checkers) < 2:
         return checkers

@@ -16,12 +16,8 @@ from splitbrain.archive.store import Run
 from splitbrain.base import system_files
 from splitbrain.base.deadline import TimeIsUp, deadline_after
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.runs.promises import promises_of
 from splitbrain.history import History
-from splitbrain.plan import Plan
 from splitbrain.plan.plan import build_plan
-from splitbrain.promises.explain import RunPromises
-from splitbrain.verdicts.anomalies import list_anomalies
 from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
@@ -60,7 +56,6 @@ def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
     from splitbrain.reports.story import build_story
 
     stored = load_stored(run, result)
-    result = complete_result(result, stored.sources.history)
     story = build_story(result, stored.sources)
     return story, render_run_page(run, result, story, stored)
 
@@ -69,8 +64,7 @@ def build_run_story(run: Run, result: Result) -> Story:
     """Build the story of a stored run from its history and its logs."""
     from splitbrain.reports.story import build_story
 
-    sources = load_stored(run, result).sources
-    return build_story(complete_result(result, sources.history), sources)
+    return build_story(result, load_stored(run, result).sources)
 
 
 def _with_deviations(sources: StorySources, result: Result) -> StorySources:
@@ -88,27 +82,6 @@ def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
 
     stored = load_stored(finished.run, finished.result, finished.test.system)
     return list_run(finished.result, stored.sources, anomaly)
-
-
-def complete_result(result: Result, history: History | None = None) -> Result:
-    """Return a stored result with its findings, which older versions did not store. Symptoms need the `history`."""
-    from splitbrain.harness.judging.findings import with_missing_findings
-    from splitbrain.harness.runs.resolve import find_system
-
-    if result.findings or not list_anomalies(result):
-        return result
-    system = find_system(str(result.plan.get("system", "")))
-    return with_missing_findings(result, _find_promises(result, system), history)
-
-
-def _find_promises(result: Result, system: System) -> RunPromises | None:
-    stored = result.plan  # a plain dict
-    plan = Plan(
-        workload=str(stored.get("workload", "")),
-        promises=tuple(stored.get("promises", ())),
-        options=stored.get("options", {}),
-    )
-    return promises_of(plan, system)
 
 
 def load_stored(run: Run, result: Result, system: System | None = None) -> RunContents:

@@ -88,8 +88,6 @@ POSITIVE_FIELDS: Final = (
     "duration_s",
     "check_budget_s",
 )
-RETIRED_SETTINGS: Final = (("links", "queue"), ("links", "netem"), ("control", "nsenter"))
-"""Stored plans may have these settings of the docker environment. It no longer has them, so they are ignored."""
 
 
 @dataclass(frozen=True)
@@ -399,8 +397,6 @@ def fill_in_options(selection: Selection) -> dict[str, Setting]:
     known = {option.name: option for option in selection.options}
     settings = {name: option.default for name, option in known.items()}
     for name, value in selection.plan.options.items():
-        if (name, value) in RETIRED_SETTINGS:
-            continue
         if name in known:
             settings[name] = _check_option(known[name], value)
         elif not find_environments_with(name):  # one plan file may have options for several environments
@@ -460,7 +456,7 @@ def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
     if not plan.checkers:
         return tuple(workload_checkers.values())
     chosen = []
-    for checker in suites.create_planned_checkers(plan):
+    for checker in suites.create_checkers(plan.checkers):
         if len(checker.info.judged) > 1:
             # A combined checker is already configured with the guarantees that the plan names.
             chosen.append(checker)
@@ -558,7 +554,7 @@ def _check_fit(test: Test) -> None:
         names = ", ".join(checker.info.name for checker in test.checkers)
         raise PlanError(f"The checkers of this run ({names}) judge only a finished run: leave out --stop-on-violation.")
     if plan.checkers:
-        suites.require_fit(suites.create_planned_checkers(plan), workload.header(plan).model, workload.operations)
+        suites.require_fit(suites.create_checkers(plan.checkers), workload.header(plan).model, workload.operations)
     test.system.check_plan(plan)
     check_programs(plan, test.system)
     check_own_faults(plan, test.system)

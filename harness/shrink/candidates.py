@@ -40,7 +40,7 @@ def choose_anomalies(result: Result, name: str | None = None) -> WantedAnomalies
         UsageError: It has none.
     """
     anomalies = [finding.anomaly for finding in list_anomalies(result) if finding.verdict.answer == "invalid"]
-    if not anomalies:
+    if not anomalies or not result.findings:
         raise UsageError(f"Nothing to shrink: the run is {result.outcome}, and shows no anomaly.")
     if name is None:
         findings = result.findings or count_findings(result.verdicts)  # older versions stored none

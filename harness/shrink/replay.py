@@ -34,17 +34,7 @@ def resolve_simulated(run: Run) -> Test:
     plan = run.plan()
     if not environment_traits(plan.on).is_simulated:
         raise UsageError(f"{run.path} ran on {plan.on}. Only simulated runs can be repeated exactly.")
-    refuse_scenario(run)
     return resolve(plan)
-
-
-def refuse_scenario(run: Run) -> None:
-    """Raise UsageError if an earlier splitbrain made this run from a scenario file. Its plan lacks the steps."""
-    if run.file("scenario.txt").is_file():
-        raise UsageError(
-            f"{run.path} was made from a scenario file, which splitbrain no longer runs."
-            " List its faults and operations in a plan (docs/how-to/choose-faults.md)."
-        )
 
 
 def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], bytes]:
@@ -89,22 +79,10 @@ def _hash_history(run: Run) -> str:
 
 
 def _hash_verdicts(run: Run, again: Result) -> dict[str, str]:
-    """Return the digests of the stored verdict and of the new one.
-
-    A verdict without findings comes from an earlier splitbrain, which wrote other fields and sentences. Then only the
-    conclusions are compared.
-    """
+    """Return the digests of the stored verdict and of the new one."""
     stored = run.read_optional("verdict.json")
     new = without_certificates(again).to_json()
-    if stored and b'"findings":' not in stored:
-        stored = _encode_conclusions(run.result())
-        new = _encode_conclusions(again)
     return {"stored": _hash_bytes(stored) if stored else "", "again": _hash_bytes(new)}
-
-
-def _encode_conclusions(result: Result) -> bytes:
-    answers = [(verdict.checker, verdict.answer) for verdict in result.verdicts]
-    return msgspec.json.encode([result.outcome, result.counts, answers])
 
 
 def _hash_bytes(content: bytes) -> str:

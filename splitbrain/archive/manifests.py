@@ -15,8 +15,6 @@ from splitbrain.archive.store import Run
 
 FAMILY: Final = "manifests"
 MANIFEST: Final = "manifest.json"
-FILE_NAMES: Final = {FAMILY: MANIFEST, "receipts": "receipt.json"}
-"""The name of the file, by the family of its folder. The second is what earlier versions wrote."""
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,7 +58,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 def is_manifest_folder(folder: str) -> bool:
     """Whether a directory `<family>/<run>` of a store should hold a manifest."""
     family, _, _name = folder.partition("/")
-    return family in FILE_NAMES
+    return family == FAMILY
 
 
 def write_manifest(folder: Run, manifest: Manifest) -> None:
@@ -77,8 +75,7 @@ def write_exit_code(folder: Run, exit_code: int) -> None:
 
 def read_manifest(folder: Run) -> Manifest | None:
     """Read the manifest in a folder; None if it is missing or damaged."""
-    name = FILE_NAMES.get(folder.path.parent.name, MANIFEST)
     try:
-        return msgspec.json.decode(folder.read_optional(name), type=Manifest)
+        return msgspec.json.decode(folder.read_optional(MANIFEST), type=Manifest)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         return None

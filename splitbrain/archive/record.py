@@ -105,7 +105,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         runs: How many runs this stands for.
         decided: How many of them prove something.
         failed_runs: How many runs of a batch crashed or hung. `reason` then says why.
-        kind: What it stands for. "matrix" and "bugs" are batches in the stores of earlier versions.
+        kind: What it stands for.
         expect: What its night expects of it.
         finds: With "shows": the anomalies of which the night expects one.
         night: The night of its batch; "" for the date of `at`.
@@ -133,7 +133,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     runs: int = 1
     decided: int = 1
     failed_runs: int = 0
-    kind: Literal["run", "hunt", "matrix", "bugs"] = "run"
+    kind: Literal["run", "hunt"] = "run"
     expect: Expect = "may break"
     finds: tuple[str, ...] = ()
     night: str = ""

@@ -9,8 +9,7 @@ the completion says what was done, and gives the evidence:
 The completion of the stop carries the same "fault", or "all": true if it lifts all faults of its kind.
 
 A window opens when the injection is *invoked*, and closes when the lifting *completes*. In between, the fault may have
-been in force; outside, it certainly was not. In some stored runs, the stop carries the evidence of the start, as
-"was_in_force".
+been in force; outside, it certainly was not.
 
 An injection that ends `fail` did not happen, and neither did one that ends `info` with an error of NOT_DONE: there was
 no target. A lifting that ends `info` "nothing-to-lift" closes the window all the same, unproven.
@@ -237,7 +236,6 @@ class _WindowBuilder:
             reached = None
         window = replace(
             window,
-            injected_proven=window.injected_proven or fields.get("was_in_force") is True,
             lifted_proven=op.type == "ok" and fields.get("proven") is True,
             lifting_ns=window.lifting_ns or invocation.time or 0,
             is_unmet=fields.get("unmet") is True or reached is False,

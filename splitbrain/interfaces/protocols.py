@@ -580,7 +580,7 @@ class Option(msgspec.Struct, frozen=True):
         most, least: The bounds of a number, inclusive.
         metavar: What `--help` calls the value; by default, the name of its type. A float that is called
             TIME is in seconds, and also takes times such as "2m".
-        is_implicit: Whether a plan leaves it out while it has its default. So older plans keep their digests.
+        is_implicit: Whether a plan leaves it out while it has its default.
         separator: Between the items of a list-valued string, usually ",". Repeating the flag then adds to the list.
         applies: What a run must have for the option to matter. A user who sets it for another run gets a warning.
     """

@@ -33,7 +33,7 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         anomaly, signature, guarantee, sentence: As in `Anomaly`. A hunt may add a signature of its own.
         headline: What reports call the kind.
-        story_headline: The headline of that round's story; "" in an older report.
+        story_headline: The headline of that round's story.
         promised: True if it breaks a declared promise; None if the system does not say.
         round: The number of that round, from 1.
         found_s: Seconds from the beginning of the hunt until that round was judged.
@@ -49,7 +49,7 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
     signature: str = ""
     guarantee: str
     headline: str
-    story_headline: str = ""
+    story_headline: str
     sentence: str
     promised: bool | None
     round: int
@@ -107,7 +107,7 @@ class HuntRow(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         name: As plans name it.
-        label: As reports show it: "single kill" for the episode "kill"; "" in an older report.
+        label: As reports show it: "single kill" for the episode "kill".
         summary: What happens, in one sentence; "" if the name says it.
         drawn: How many of the finished rounds had drawn it.
         total: The rounds in which it took effect.
@@ -116,7 +116,7 @@ class HuntRow(msgspec.Struct, frozen=True, kw_only=True):
 
     group: RowGroup
     name: str
-    label: str = ""
+    label: str
     summary: str = ""
     drawn: int
     total: HuntCell
@@ -158,7 +158,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         first_finding_s: The `found_s` of the first finding; None without one.
         learned: What the hunt found out about the system, as sentences.
         columns, rows: The grid of what was tried.
-        values: Everything but faults that rounds could draw, including the columns; () in an older report.
+        values: Everything but faults that rounds could draw, including the columns.
         faults_noun: What the rows of faults are: "episodes" or "kinds of faults"; "" if there is no list to try.
         blind_spots: The classes of bugs that it could not show, and how to get them, as sentences.
         problems: Why rounds proved nothing.
@@ -197,7 +197,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     def headline(self) -> str:
         """The result in a few words."""
         if self.findings:
-            return self.findings[0].story_headline or self.findings[0].headline
+            return self.findings[0].story_headline
         if not self.rounds:
             return "No round ended, so nothing was tested"
         if self.outcome == "harness":
@@ -280,9 +280,9 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         if not self.decided:  # the headline says that nothing was tested
             return list(self.blind_spots)
         rows = [row for row in self.rows if row.group != "crash point"]
-        undrawn = [row.label or row.name for row in self.fault_rows if not row.drawn]
+        undrawn = [row.label for row in self.fault_rows if not row.drawn]
         undrawn_conditions = [row.name for row in rows if row.group == "condition" and not row.drawn]
-        idle = [row.label or row.name for row in rows if row.drawn and not row.total.rounds]
+        idle = [row.label for row in rows if row.drawn and not row.total.rounds]
         points = [row for row in self.rows if row.group == "crash point"]
         missed_points = sum(not row.total.rounds for row in points)
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.verdicts.fault_facts import UNKNOWN, FaultFacts, find_facts
+from splitbrain.verdicts.fault_facts import UNKNOWN, FaultFacts
 from splitbrain.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE, AnomalyKind, Outcome, Verdict
 
 
@@ -37,7 +37,7 @@ class FaultEvidence(msgspec.Struct, frozen=True):
         crash_point: The file call that it waited for, as in "just after `dump` is renamed"; else empty.
         file_damage: Each node and what a power failure undid or tore there, as in ["n1", "log is torn"].
         offset_ms: The largest clock offset that was measured on its nodes, without a sign; 0 if none was.
-        facts: What its kind does. An older verdict lacks them, and gets them from the registry.
+        facts: What its kind does.
     """
 
     fault: str
@@ -60,10 +60,6 @@ class FaultEvidence(msgspec.Struct, frozen=True):
     file_damage: tuple[tuple[str, str], ...] = ()
     offset_ms: float = 0.0
     facts: FaultFacts = UNKNOWN
-
-    def __post_init__(self) -> None:
-        if self.facts is UNKNOWN:
-            msgspec.structs.force_setattr(self, "facts", find_facts(self.kind))
 
 
 class FaultHits(msgspec.Struct, frozen=True):

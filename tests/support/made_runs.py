@@ -21,12 +21,13 @@ from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Counts, FaultEvidence, Result
 from splitbrain.verdicts.verdict import Anomaly, Answer, Outcome, Verdict
+from tests.support.fault_evidence import build_evidence
 
 MS = 1_000_000
 SECOND = 1_000_000_000
 FIRST_STORY_PROCESS = 900
 FAULTS = (
-    FaultEvidence(
+    build_evidence(
         fault="partition-1",
         kind="partition",
         nodes=("n1", "n2"),
@@ -37,7 +38,7 @@ FAULTS = (
         evidence=("12 cut links probed, nothing passes (n1→n3, n3→n1…)", "12 links probed, all pass again"),
         sides=(("n1", "n2"), ("n3", "n4", "n5")),
     ),
-    FaultEvidence(
+    build_evidence(
         fault="kill-1",
         kind="kill",
         nodes=("n3",),
@@ -47,7 +48,7 @@ FAULTS = (
         proven=True,
         evidence=("n3 stopped", "n3 running"),
     ),
-    FaultEvidence(
+    build_evidence(
         fault="pause-1",
         kind="pause",
         nodes=("n2",),

@@ -20,10 +20,11 @@ from splitbrain.reports.terminal.coverage import (
     summarize_coverage,
 )
 from splitbrain.reports.terminal.report import print_verdict
-from splitbrain.verdicts.result import Claim, Counts, FaultEvidence, FaultHits, Gap, Result
+from splitbrain.verdicts.result import Claim, Counts, FaultHits, Gap, Result
+from tests.support.fault_evidence import build_evidence
 
 HITS = {("kill", "leader", "steady"): 3, ("kill", "follower", "recovering"): 1}
-FAULT = FaultEvidence(
+FAULT = build_evidence(
     fault="kill-1",
     kind="kill",
     nodes=("n1",),
@@ -70,7 +71,7 @@ def test_gaps_are_named_by_role_and_a_role_that_was_never_hit_stands_alone() -> 
 
 def test_figures_that_are_not_known_are_dashes() -> None:
     assert format_figures(FAULT) == ("0.50 s", "1.25 s", "2.00 s", "40 %")
-    assert format_figures(FaultEvidence(fault="kill-2", kind="kill")) == ("–", "–", "–", "–")
+    assert format_figures(build_evidence(fault="kill-2", kind="kill")) == ("–", "–", "–", "–")
 
 
 def test_every_report_shows_coverage_gaps_and_figures() -> None:

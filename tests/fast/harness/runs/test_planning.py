@@ -264,15 +264,6 @@ def test_the_printed_command_keeps_an_option_whose_default_depends_on_the_client
     assert parse_plan(*shlex.split(repeat_command(plan))[2:]) == plan
 
 
-@pytest.mark.parametrize("links", ["queue", "netem"])
-def test_a_stored_plan_with_settings_that_docker_no_longer_has_gets_the_defaults(tmp_path, links):
-    file = tmp_path / "plan.toml"
-    file.write_text(f"on = 'docker'\n[options]\nlinks = '{links}'\ncontrol = 'nsenter'\n")
-    options = parse_plan(str(file)).options
-    assert options["control"] == "ssh"
-    assert "links" not in options
-
-
 def test_a_plan_with_an_option_of_several_lines_is_repeated_from_its_folder():
     plan = parse_plan("--server", "prepare\nserve", "--client", "ask", "--nemesis", "none")
     assert add_folder(repeat_command(plan), Path("my runs/1")) == "splitbrain run 'my runs/1/plan.json'"

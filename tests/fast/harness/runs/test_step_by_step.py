@@ -1,11 +1,8 @@
 """The plans that list every operation show what they were written for."""
 
-import shutil
-
 import pytest
 
-from splitbrain.archive.store import open_run
-from splitbrain.harness.cli import main, plan_arguments
+from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.history.op import NEMESIS
 from tests.support import ROOT
@@ -44,14 +41,3 @@ def test_a_zombie_leader_is_fenced():
     writes = [(op.value, op.node, op.type) for op in answers if op.f == "write"]
     assert writes == [(1, "n3", "ok"), (2, "n1", "ok"), (3, "n3", "info")]
     assert [(op.value, op.node) for op in answers if op.f == "read"] == [(2, "n1")] * 3
-
-
-def test_a_stored_run_of_a_scenario_file_is_shown_and_checked_but_not_run_again(tmp_path, capsys):
-    run = shutil.copytree(ROOT / "tests" / "support" / "stored_scenario", tmp_path / "store" / "family" / "run")
-    assert main(["show", str(run), "--format", "terminal"]) == 0
-    assert "An acknowledged write was lost" in capsys.readouterr().out
-    assert main(["check", str(run)]) == 1
-    assert [fault.proven for fault in open_run(run).result().faults] == [True]
-    for command in ("replay", "shrink"):
-        assert main([command, str(run)]) == 254
-        assert "made from a scenario file" in capsys.readouterr().err

@@ -1,12 +1,12 @@
 """What a story says about a fault."""
 
 from splitbrain.reports.story.faults import describe_fault_start
-from splitbrain.verdicts.result import FaultEvidence
+from tests.support.fault_evidence import build_evidence
 
 
 def describe_power_failure(*phrases):
     damage = tuple(("n2", phrase) for phrase in phrases)
-    return describe_fault_start(FaultEvidence("power-1", "power", nodes=("n2",), file_damage=damage))
+    return describe_fault_start(build_evidence("power-1", "power", nodes=("n2",), file_damage=damage))
 
 
 def test_a_power_failure_says_what_it_undid():

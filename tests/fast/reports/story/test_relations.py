@@ -22,6 +22,7 @@ from splitbrain.reports.story.nodes import build_node_rows
 from splitbrain.reports.story.picture import draw_story
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.verdicts.result import FaultEvidence
+from tests.support.fault_evidence import build_evidence
 from tests.support.made_runs import MS, SECOND
 
 
@@ -63,7 +64,7 @@ def story_steps(
 
 
 def kill(node: str, start_ms: int, stop_ms: int) -> FaultEvidence:
-    return FaultEvidence(
+    return build_evidence(
         fault=f"kill-{start_ms}",
         kind="kill",
         nodes=(node,),
@@ -124,7 +125,7 @@ def test_the_election_that_replaced_the_node_without_the_write_is_shown() -> Non
 
 @pytest.mark.parametrize(("kind", "step"), [("power", "n2 loses power."), ("kill", "n2 is killed.")])
 def test_a_crash_that_was_still_under_way_at_a_write_comes_after_it(kind: str, step: str) -> None:
-    crash = FaultEvidence(
+    crash = build_evidence(
         fault="crash-1", kind=kind, nodes=("n2",), detail="n2", start_ns=50 * MS, stop_ns=500 * MS, proven=True
     )
     events = list(record(MISSED).events)
@@ -145,7 +146,7 @@ def test_a_cut_of_a_follower_long_after_the_write_is_left_out() -> None:
     events = [FIRST_ELECTION, logged(0, "n2", "following", leader="n1")]
 
     def count_steps(start_ms: int) -> int:
-        cut = FaultEvidence(
+        cut = build_evidence(
             fault="cut",
             kind="partition",
             nodes=("n2",),
@@ -271,7 +272,7 @@ def test_a_json_line_gives_its_time_and_its_message(stamp: object, tmp_path: Pat
 
 
 def test_a_node_without_known_roles_gets_a_row_that_shows_its_fault() -> None:
-    cut = FaultEvidence(
+    cut = build_evidence(
         fault="cut-1", kind="partition", nodes=("n2",), detail="n2", start_ns=10 * MS, stop_ns=90 * MS, proven=True
     )
     history = record(MISSED)

@@ -36,6 +36,7 @@ from splitbrain.system_under_test.leader_follower.system import EVENTS
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 from splitbrain.verdicts.anomalies import merge_symptoms
 from splitbrain.verdicts.result import FaultEvidence, Result
+from tests.support.fault_evidence import build_evidence
 from tests.support.made_runs import MS, SECOND
 
 Operation = tuple[int, str, Any, Any, str]
@@ -114,7 +115,7 @@ def test_a_kill_appears_between_the_write_that_it_lost_and_the_read(requested_ms
     recorded = make_history(
         "register", [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok"), (0, "read", None, 1, "ok")]
     )
-    kill = FaultEvidence(
+    kill = build_evidence(
         fault="kill-1", kind="kill", nodes=("n1",), start_ns=requested_ms * MS, stop_ns=38 * MS, proven=True
     )
     result = judge_by_model(recorded)
@@ -386,7 +387,7 @@ def test_a_leader_is_replaced_from_the_election_of_the_next_one_until_it_knows()
 
 
 def test_the_role_of_a_killed_leader_ends_with_its_process() -> None:
-    kill = FaultEvidence(
+    kill = build_evidence(
         fault="kill-1", kind="kill", nodes=("n1",), detail="n1", start_ns=4 * SECOND, stop_ns=9 * SECOND, proven=True
     )
     events = [logged(1, "n1", "elected", generation=1), logged(6, "n2", "elected", generation=2), logged(9, "n1", "up")]
@@ -408,7 +409,7 @@ def test_a_node_is_cut_off_only_when_it_reaches_nobody_else(
     value = {"fault": "partition-1", "kind": "partition", "nodes": list(nodes), "detail": detail, "proven": True}
     start = Op(index=0, time=4 * SECOND, process=NEMESIS, type="invoke", f="start-partition")
     [window] = fault_windows([start, msgspec.structs.replace(start.ok(value), index=1)])
-    cut = FaultEvidence(
+    cut = build_evidence(
         fault="partition-1",
         kind="partition",
         nodes=nodes,
@@ -453,7 +454,7 @@ def explain_lost_write(settings: dict[str, Any], fault: str) -> Why | None:
     """Return the "why" of a run of the practice store that lost a write under this kind of fault."""
     recorded = make_history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
     result = msgspec.structs.replace(
-        judge_by_model(recorded), faults=(FaultEvidence(f"{fault}-1", fault, proven=True),)
+        judge_by_model(recorded), faults=(build_evidence(f"{fault}-1", fault, proven=True),)
     )
     result = with_findings(result, RunPromises("store", PROMISES, SAFE | settings))
     return build_story(result, StorySources()).why
@@ -540,7 +541,7 @@ def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> Non
 def test_a_story_explains_a_products_own_fault_and_names_who_answered_an_increment() -> None:
     recorded = make_history("counter", [(0, "increment", 1, 1, "ok")] * 2)
     result = judge_by_model(recorded)
-    fault = FaultEvidence(fault="defragment-1", kind="etcd-defragment", nodes=("n1",), start_ns=15 * MS, proven=True)
+    fault = build_evidence(fault="defragment-1", kind="etcd-defragment", nodes=("n1",), start_ns=15 * MS, proven=True)
     story = build_story(msgspec.structs.replace(result, faults=(fault,)), StorySources(recorded))
     assert steps_of(story)[1:] == [
         "The fault etcd-defragment begins on n1: members defragment their database.",
@@ -553,7 +554,7 @@ def test_a_node_loses_power_only_after_its_last_answer() -> None:
     recorded = make_history(
         "register", [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok"), (0, "read", None, 1, "ok")]
     )
-    power = FaultEvidence(fault="power-1", kind="power", nodes=("n1",), start_ns=19 * MS, stop_ns=38 * MS, proven=True)
+    power = build_evidence(fault="power-1", kind="power", nodes=("n1",), start_ns=19 * MS, stop_ns=38 * MS, proven=True)
     result = judge_by_model(recorded)
     story = build_story(msgspec.structs.replace(result, faults=(power,)), StorySources(recorded, [elected("n1", 0)]))
     assert steps_of(story)[1:3] == ['p0 writes 2 to x. n1 says "done".', "n1 loses power."]
@@ -561,7 +562,7 @@ def test_a_node_loses_power_only_after_its_last_answer() -> None:
 
 @pytest.mark.parametrize("later", [[], [elected("n1", 80)]])
 def test_a_killed_leader_is_no_second_leader_although_its_log_announces_no_restart(later: list[LogEvent]) -> None:
-    kill = FaultEvidence(fault="kill-1", kind="kill", nodes=("n1",), start_ns=10 * MS, stop_ns=30 * MS, proven=True)
+    kill = build_evidence(fault="kill-1", kind="kill", nodes=("n1",), start_ns=10 * MS, stop_ns=30 * MS, proven=True)
     [row] = build_node_rows(["n1"], [elected("n1", 0), elected("n2", 20), *later], [kill], 100 * MS)
     assert row.roles[0] == RoleSpan("leader", start_ns=0, stop_ns=10 * MS, generation=0)
     follower_until_ms = 80 if later else 100
@@ -617,7 +618,7 @@ def test_no_cause_is_named_that_the_example_contradicts() -> None:
 def test_a_story_names_every_kill_that_nobody_planned() -> None:
     limit = Limit(name="stop", seconds=2, kind="set")
     slow_stops = [Overrun.of_stop(limit, node, at_s=1) for node in ("n1", "n2", "n1")]
-    remount = FaultEvidence(
+    remount = build_evidence(
         fault="disk-read-only-1",
         kind="disk-read-only",
         nodes=("n2", "n3"),

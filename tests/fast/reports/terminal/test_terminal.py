@@ -19,10 +19,10 @@ from splitbrain.reports.story.picture import draw_run, draw_story
 from splitbrain.reports.story.structure import GuaranteeRow, LogLine, Moment, NodeRow, RoleSpan, StoryOperation
 from splitbrain.reports.terminal.report import LINES_MAX, format_story, print_verdict
 from splitbrain.verdicts.verdict import Outcome
+from tests.support.fault_evidence import build_evidence
 from tests.support.made_runs import (
     MS,
     Counts,
-    FaultEvidence,
     History,
     Result,
     Run,
@@ -34,7 +34,7 @@ from tests.support.made_runs import (
     write_run,
 )
 
-FAULT = FaultEvidence(
+FAULT = build_evidence(
     fault="partition-1",
     kind="partition",
     nodes=("n1",),
@@ -319,7 +319,7 @@ def test_a_full_block_still_says_what_held_under_which_faults() -> None:
     nodes = tuple(NodeRow(node=f"n{n}", roles=(RoleSpan("leader", start_ns=n * MS, stop_ns=9 * MS),)) for n in range(5))
     rows = tuple(GuaranteeRow(guarantee=f"g{n}", outcome="untested", detail="Not checked.") for n in range(LINES_MAX))
     story = Story(headline="Nothing found", nodes=nodes, guarantees=rows)
-    faults = tuple(FaultEvidence(fault=f"f{n}", kind=f"kind{n}", proven=True) for n in range(20))
+    faults = tuple(build_evidence(fault=f"f{n}", kind=f"kind{n}", proven=True) for n in range(20))
     console = make_console(40)
     print_verdict(result_of(stale_history(), faults=faults), story, console=console)
     text = " ".join(output_of(console).split())

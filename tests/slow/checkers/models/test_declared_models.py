@@ -8,14 +8,12 @@ import sys
 import pytest
 
 from splitbrain.base import registry
-from splitbrain.base.errors import PlanError
 from splitbrain.checkers import models
 from splitbrain.harness.cli import main
 from splitbrain.harness.judging import suites
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history import Header
 from splitbrain.history.validate import MODELS
-from splitbrain.plan import Plan
 from tests.support import ROOT
 
 OFFERS = [("offer", "a", True), ("offer", "b", True)]
@@ -130,21 +128,6 @@ def test_a_synonym_is_read_and_judged_like_its_model(name):
 def test_a_free_mutex_must_not_be_refused_as_held(check):
     assert check([("acquire", None, None), ("acquire", None, "held")], "--model", "mutex")[0] == 0
     assert check([("acquire", None, "held")], "--model", "mutex")[0] == 1
-
-
-@pytest.mark.parametrize(
-    ("workload", "former", "current"),
-    [
-        ("queue", "linearizable-queue", "linearizability"),
-        ("set-remove", "linearizable-set", "linearizability"),
-        ("set", "linearizable-set", "set-full"),
-    ],
-)
-def test_a_plan_that_names_a_former_checker_gets_the_one_with_its_rules(workload, former, current):
-    [checker] = suites.create_planned_checkers(Plan(workload=workload, checkers=(former,)))
-    assert checker.info.name == current
-    with pytest.raises(PlanError, match="There is no checker"):
-        suites.create_checkers([former])
 
 
 def test_a_checker_that_a_plan_names_decides_even_if_the_workload_takes_it_only_as_advice():

@@ -195,15 +195,6 @@ def test_a_campaign_of_an_earlier_summary_is_not_judged_again():
     assert run_command("runs summary jobs") == 0
 
 
-def test_the_manifests_that_an_earlier_version_wrote_still_count(capsys):
-    assert run_command(f"run {SHORT} --runs 2 --seed 1 --shard 1/2 --store jobs") == 0
-    (manifest,) = Path("jobs").glob("manifests/2*/manifest.json")
-    manifest.rename(manifest.with_name("receipt.json"))
-    Path("jobs/manifests").rename("jobs/receipts")
-    assert run_command("runs summary jobs") == 2
-    assert "Incomplete night: shard 2/2 is missing\n" in capsys.readouterr().out
-
-
 def test_a_late_shard_completes_the_campaign_in_its_store():
     for number, code in ((1, 2), (2, 0)):
         assert run_command(f"run {SHORT} --runs 2 --seed 1 --shard {number}/2 --store jobs") == 0

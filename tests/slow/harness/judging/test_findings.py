@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 import msgspec
 import pytest
 
 from splitbrain import Anomaly, AnomalyKind, Budget, CheckerInfo, Header, History, Op, Verdict
-from splitbrain.archive.store import create_run
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.judging.findings import list_installed_kinds
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.run_facts import RunFacts
-from splitbrain.harness.publishing.stories import build_run_story, complete_result
 from splitbrain.harness.runs.promises import promises_of
-from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.reports.story import StorySources, build_story
 from splitbrain.verdicts.result import Result
 from tests.support.second_names import rename_kind, to_first_names
@@ -143,21 +138,3 @@ def test_every_built_in_kind_is_judged_and_told_alike_under_a_second_name(
         assert to_first_names(stories[1]) == to_first_names(stories[0]), kind.name
         answers.add(first.findings[0].promised)
     assert answers >= {True, False}
-
-
-def test_a_verdict_that_was_stored_without_findings_and_causes_gets_them_when_it_is_shown(tmp_path: Path) -> None:
-    _, test = plan_arguments.parse(["--read", "follower", "--nemesis", "none", "--seed", "1"])
-    run = create_run(tmp_path, test.plan)
-    run.history_path.write_bytes(msgspec.json.Encoder().encode_lines([test.workload.header(test.plan), *EVENTS]))
-    _, result = read_and_judge(test, run.path)
-
-    def forget(fields: dict[str, Any]) -> dict[str, Any]:
-        return {name: value for name, value in fields.items() if name not in ("findings", "cause", "witness")}
-
-    run.write("verdict.json", json.dumps(json.loads(result.to_json(), object_hook=forget)).encode())
-    stored = run.result()
-    assert not stored.findings
-    assert complete_result(stored).findings == result.findings
-    story = build_run_story(run, stored)
-    assert story == build_run_story(run, result)
-    assert "stale-read" in [finding.kind.name for finding in result.findings if finding.promised is False]

@@ -19,7 +19,7 @@ from splitbrain.plan import Plan
 from splitbrain.plan.plan import build_plan
 from splitbrain.plan.script import PlannedFault
 from splitbrain.reports.story.faults import describe_fault_start
-from splitbrain.verdicts.result import FaultEvidence
+from tests.support.fault_evidence import build_evidence
 from tests.support.leftovers import remove_leftovers
 
 MARK = {"inject": "touch {node}", "lift": "rm -f {node}", "prove": "test -e {node}"}
@@ -83,7 +83,7 @@ def test_a_fault_without_a_proof_says_so():
 def test_a_command_without_placeholders_hits_no_known_node_and_may_leave_a_program_running():
     start, _ = perform(["start", "stop"], inject="sleep 100 & echo $! > pid", lift="kill $(cat pid)", prove="")
     assert (start.value["nodes"], start.value["proven"]) == ([], True)
-    fault = FaultEvidence(fault="mark-1", kind="mark", nodes=(), start_ns=0, stop_ns=1, proven=True)
+    fault = build_evidence(fault="mark-1", kind="mark", nodes=(), start_ns=0, stop_ns=1, proven=True)
     assert describe_fault_start(fault) == "The fault mark begins."
 
 

@@ -8,7 +8,6 @@ from pathlib import Path
 
 from tests.support.made_runs import (
     MS,
-    FaultEvidence,
     History,
     Result,
     result_of,
@@ -17,7 +16,7 @@ from tests.support.made_runs import (
     write_run,
 )
 
-FAULT = FaultEvidence(
+FAULT = build_evidence(
     fault="partition-1",
     kind="partition",
     nodes=("n1",),
@@ -33,6 +32,7 @@ PROGRAM = """
 import sys
 from pathlib import Path
 
+from tests.support.fault_evidence import build_evidence
 from splitbrain.archive.store import Run
 from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.terminal.report import print_verdict

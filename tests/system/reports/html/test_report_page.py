@@ -7,10 +7,10 @@ import pytest
 
 from splitbrain.harness.publishing import keep
 from tests.support.browser import LANES_Y, page_of
+from tests.support.fault_evidence import build_evidence
 from tests.support.made_runs import (
     MS,
     Anomaly,
-    FaultEvidence,
     Header,
     History,
     Op,
@@ -114,7 +114,7 @@ def test_hostile_values_are_shown_as_text(watched, tmp_path) -> None:
     anomaly = Anomaly(
         hostile, hostile, hostile, hostile, tuple(invoked), invoked[0], hostile, hostile, {hostile: hostile}
     )
-    fault = FaultEvidence(hostile, hostile, (hostile,), hostile, 0, 100 * MS, True, (hostile,))
+    fault = build_evidence(hostile, hostile, (hostile,), hostile, 0, 100 * MS, True, (hostile,))
     fields = {"headline": hostile, "title": hostile, "reason": hostile, "repeat": hostile, "plan": {hostile: hostile}}
     result = result_of(history, [anomaly], faults=[fault], truncated=hostile, **fields)
     opened = watched()
