@@ -13,7 +13,7 @@ import msgspec
 from splitbrain.archive.store import Run, default_store
 from splitbrain.base import shutdown
 from splitbrain.base.errors import SplitbrainError, UsageError
-from splitbrain.base.output import escape_line, warn
+from splitbrain.base.output import escape_line
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import FinishedRound, Hunt, HuntOptions, write_report
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
@@ -23,7 +23,7 @@ from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.publishing.progress import StatusLine
 from splitbrain.harness.publishing.records import read_story
-from splitbrain.harness.runs.ignored_options import GivenSettings, describe_overridden
+from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, select
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
@@ -31,9 +31,6 @@ from splitbrain.reports.terminal.hunt import format_summary, wrap
 from splitbrain.reports.terminal.report import print_verdict
 from splitbrain.verdicts.verdict import EXIT_CODES, FAILED
 
-SINGLE_KINDS: Final = ("partition", "kill")
-"""The default kinds of faults for --single-faults."""
-SCHEDULE_FIELDS: Final = ("interval_s", "duration_s", "combine", "episodes", "faults")
 REDUCED_MAX: Final = 3
 """How many rounds with findings are reduced. Each may take minutes."""
 _ONLY_FOR_RUN: Final = {
@@ -73,7 +70,6 @@ def build_parser() -> Parser:
         action="store_true",
         help="do not reduce findings; they are still repeated without strace",
     )
-    add("--single-faults", action="store_true", help="sim: one fault at each use of a disk and at each message")
     add_campaign_options(parser, usual_jobs="one per core on sim, else up to 4 while cores are idle")
     arguments.add_store(parser)
     arguments.add_json(parser)
@@ -91,7 +87,6 @@ def main(argv: Sequence[str]) -> int:
         time_limit_s=args.time_limit,
         rounds=args.rounds,
         keep_going=args.keep_going,
-        single_faults=args.single_faults,
     )
     hunt = Hunt(
         fields,
@@ -100,7 +95,7 @@ def main(argv: Sequence[str]) -> int:
         base_image=run_args.base_image,
         on_round=lambda ended: _print_round(ended, as_json=args.json, keeps_going=args.keep_going),
     )
-    given = GivenSettings(run_args.given, hunt.swarm.list_tests(), varies_options=not args.single_faults)
+    given = GivenSettings(run_args.given, hunt.swarm.list_tests(), varies_options=True)
     plan_arguments.warn_of_ignored(given)
     if args.executor is None:
         require_available(hunt.swarm.test)
@@ -128,21 +123,12 @@ def _parse_plan(
     words: Sequence[str], args: argparse.Namespace, parser: Parser
 ) -> tuple[argparse.Namespace, dict[str, Any]]:
     """Parse the words that the hunt's parser left over. Return them as arguments of `run`, and as a plan's fields."""
-    base: dict[str, object] = {}
-    if args.single_faults:
-        base["nemesis"] = SINGLE_KINDS
     if args.shard is not None:
         words = [*words, "--shard", str(args.shard)]  # shards must agree on their first seed
-    run_args, fields = plan_arguments.parse_fields(words, base, caller=parser)
-    has_default_kinds = args.single_faults and run_args.nemesis is None and fields.get("nemesis") == SINGLE_KINDS
-    if fields.get("nodes") == 1 and has_default_kinds:
-        fields["nemesis"] = ("kill",)  # a single node cannot be partitioned
+    run_args, fields = plan_arguments.parse_fields(words, {}, caller=parser)
     for name, advice in _ONLY_FOR_RUN.items():
         if getattr(run_args, name):
             raise UsageError(f"splitbrain hunt does not take --{name}: {advice}.")
-    if args.single_faults:
-        for sentence in describe_overridden(run_args.given, SCHEDULE_FIELDS, "--single-faults schedules each fault"):
-            warn(sentence)
     if args.round_time is not None:
         fields["time_limit_s"] = args.round_time
     return run_args, fields

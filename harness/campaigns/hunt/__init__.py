@@ -5,6 +5,5 @@
 - `balancer` keeps the draws even, and `novelty` says which of them deserve more rounds
 - `crash_points` ranks the file operations, and `states` tells what rounds have reached
 - `rounds`: one round in a worker, and what it tells the hunt
-- `single_faults`: the faults of --single-faults
 - `record`: the hunt's line in the index
 """

@@ -14,7 +14,6 @@ many run at the same time.
 from __future__ import annotations
 
 import math
-import sys
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -31,7 +30,7 @@ from splitbrain.base.words import format_count
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.headroom import JobRange
-from splitbrain.harness.campaigns.hunt import single_faults, time_use
+from splitbrain.harness.campaigns.hunt import time_use
 from splitbrain.harness.campaigns.hunt.faults import NO_FAULTS
 from splitbrain.harness.campaigns.hunt.instruments import TRACER
 from splitbrain.harness.campaigns.hunt.record import make_hunt_record
@@ -93,13 +92,11 @@ class HuntOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
         time_limit_s: The length of the search. Without it and without `rounds`, five minutes.
         rounds: The most rounds, over all shards.
         keep_going: Whether it goes on after a finding.
-        single_faults: In the simulation, instead of episodes: one fault at each use of a disk and at each message.
     """
 
     time_limit_s: Annotated[float, msgspec.Meta(gt=0)] | None = None
     rounds: Annotated[int, msgspec.Meta(ge=1)] | None = None
     keep_going: bool = False
-    single_faults: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -151,7 +148,7 @@ class Hunt(Campaign):
                 the seed of the first.
 
         Raises:
-            PlanError, UsageError, InfrastructureError: As `resolve` does; or single faults don't suit the plan.
+            PlanError, UsageError, InfrastructureError: As `resolve` does.
         """
         self.swarm = Swarm(fields, base_image)
         self.findings: dict[str, HuntFinding] = {}
@@ -162,12 +159,6 @@ class Hunt(Campaign):
         default_limit_s = math.inf if options.rounds else DEFAULT_LIMIT_S
         self._limit_s = options.time_limit_s or default_limit_s
         self._last_number = options.rounds or math.inf
-        self._single_faults = None
-        if options.single_faults:
-            rounds = single_faults.list_rounds(self.swarm.test, options.rounds)
-            sys.stderr.write(f"{rounds.summary}\n")
-            self._single_faults = rounds.faults
-            self._last_number = len(self._single_faults)
 
         plan = self.swarm.plan.masked()
         self.shard = shard
@@ -227,7 +218,7 @@ class Hunt(Campaign):
         if length_s is None:
             return None
         plan, draw = self._draw(number, length_s)
-        is_repeated = self._is_simulated and self._single_faults is None and self._begun % TWICE_EVERY == 1
+        is_repeated = self._is_simulated and self._begun % TWICE_EVERY == 1
         self._begun += 1
         self._began_s[number] = self._elapsed_s()
         if plan.traces_files and not self._is_simulated:
@@ -278,10 +269,6 @@ class Hunt(Campaign):
         return None
 
     def _draw(self, number: int, length_s: float) -> tuple[Plan, Draw]:
-        if self._single_faults is not None:
-            faults = self._single_faults[number - 1]
-            plan = single_faults.with_overlapping_faults(single_faults.with_warm_up(self.swarm.plan), *faults)
-            return plan, Draw(faults=(single_faults.describe_faults(faults),))
         # Each shard also draws the rounds of the others, so that together they try different things.
         while True:
             self._last_drawn += 1
@@ -372,8 +359,8 @@ class Hunt(Campaign):
 
     def _find_happened(self, draw: Draw, facts: RoundFacts) -> frozenset[str]:
         """Name what took effect in a round, as the rows of the grid do."""
-        # These two kinds of rounds have rows of their own, whose names do not occur in a history.
-        if draw.faults == (NO_FAULTS,) or (self._single_faults is not None and facts.happened):
+        # Rounds without faults have a row of their own, whose name does not occur in a history.
+        if draw.faults == (NO_FAULTS,):
             return frozenset(draw.faults)
         return facts.happened
 
@@ -479,13 +466,8 @@ class Hunt(Campaign):
         plan = self.swarm.plan
         findings = tuple(self.findings.values())
         lessons = self.swarm.describe_lessons() if result.total.runs else []
-        columns: tuple[Column, ...] = ()
-        values: tuple[HuntValue, ...] = ()
-        faults_noun = ""
-        if self._single_faults is None:
-            columns = tuple(self.swarm.list_columns())
-            values = tuple(self._values.get(column) or HuntValue(column=column) for column in self.swarm.list_values())
-            faults_noun = self.swarm.faults.noun
+        columns = tuple(self.swarm.list_columns())
+        values = tuple(self._values.get(column) or HuntValue(column=column) for column in self.swarm.list_values())
         server = str(plan.masked().options.get("server", ""))
         system = "your server" if server else short_name(plan.system)
         ended_at_finding = self._ends_at_finding()
@@ -508,7 +490,7 @@ class Hunt(Campaign):
             columns=columns,
             rows=self._list_rows(columns),
             values=values,
-            faults_noun=faults_noun,
+            faults_noun=self.swarm.faults.noun,
             blind_spots=self._describe_blind_spots(),
             problems=tuple(sorted(self._problems.values(), key=lambda problem: problem.outcome != NOT_RECOVERED)),
             repeated=self._repeated,
@@ -553,18 +535,17 @@ class Hunt(Campaign):
         return "valid" if are_enough_decided(total.decided, total.runs) else "untested"
 
     def _list_rows(self, columns: Sequence[Column]) -> tuple[HuntRow, ...]:
-        is_swarm = self._single_faults is None
-        fault_names = [*self.swarm.faults.names, *self.swarm.faults.conditions] if is_swarm else list(self._drawn)
+        fault_names = [*self.swarm.faults.names, *self.swarm.faults.conditions]
         # Crash points that were drawn, beyond the rarest and the frequent ones of serving nodes.
         earlier_points = [name for name in sorted(self._drawn) if name not in fault_names]
         rows = []
         for name in dict.fromkeys([*fault_names, *self.swarm.list_crash_points(), *earlier_points]):
             label = name
             summary = ""
-            if is_swarm and name in fault_names:
+            if name in fault_names:
                 label, summary = self.swarm.faults.explain(name)
             group: RowGroup = "faults" if name in fault_names else "crash point"
-            if is_swarm and name in self.swarm.faults.conditions:
+            if name in self.swarm.faults.conditions:
                 group = "condition"
             row = HuntRow(
                 group=group,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import json
 from datetime import UTC, datetime
 from pathlib import Path
 from xml.etree import ElementTree
@@ -17,7 +16,7 @@ from splitbrain.archive.evidence import NightEvidence, find_gaps
 from splitbrain.archive.jobs import Job
 from splitbrain.archive.manifests import Manifest
 from splitbrain.harness.campaigns.cases import CaseResult
-from splitbrain.harness.campaigns.hunt.rounds import Round, RoundFacts
+from splitbrain.harness.campaigns.hunt.rounds import Round
 from splitbrain.harness.campaigns.night import matrix
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.runs.resolve import resolve, select
@@ -202,31 +201,6 @@ def test_a_late_shard_completes_the_campaign_in_its_store():
 
 
 # ── hunts and seeds ──────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-@pytest.mark.parametrize(
-    ("words", "message"),
-    [
-        ("--single-faults --target leader", "leave out --target"),
-        ("--single-faults --nemesis pause", "not pause."),
-        ("--single-faults --nemesis clock-skew,partition", "not clock-skew."),
-        ("--single-faults --nemesis none", "not none."),
-    ],
-)
-def test_a_hunt_refuses_options_that_it_would_ignore(words, message, capsys):
-    assert run_command(f"hunt {words}") == 254
-    assert message in capsys.readouterr().err
-
-
-def test_single_faults_have_default_kinds_that_they_can_inject(monkeypatch, capsys):
-    valid = CaseResult(outcome="valid", is_decided=True, facts=RoundFacts(faults=1))
-    make_cases_here(monkeypatch, lambda _case, _store: valid)
-    assert (
-        run_command("hunt --nodes 3 --round-time 0.1 --quiet-period 0 --seed 1 --single-faults --rounds 2 --json") == 0
-    )
-    printed = capsys.readouterr()
-    assert "kill and partition" in printed.err
-    assert json.loads(printed.out)["rounds"] == 2
 
 
 @pytest.mark.parametrize("count", [0, -1])

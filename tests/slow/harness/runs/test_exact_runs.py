@@ -6,13 +6,7 @@ import msgspec
 import pytest
 
 from splitbrain import run_plan
-from splitbrain.harness.campaigns.hunt.single_faults import (
-    find_injection_points,
-    list_single_faults,
-    pick_evenly,
-    with_overlapping_faults,
-    with_reference_fault,
-)
+from splitbrain.harness.shrink.edits import with_faults
 from splitbrain.harness.shrink.failure import locate_anomaly
 from splitbrain.history.op import LEADER_SEEN
 from splitbrain.plan import Plan
@@ -103,12 +97,15 @@ def logs_before(logs, time_s):
     return earlier
 
 
+def fault_at(kind, event, count):
+    return PlannedFault(kind=kind, after=Trigger(event, count=count), duration_s=0.2, target="there")
+
+
 def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
     plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
-    faults = list_single_faults(find_injection_points(plan), ("kill", "power", "partition"), 0.2)
-    reference_logs = run_plan(with_reference_fault(plan)).logs
-    for fault in pick_evenly(faults, 12):
-        judged = run_plan(with_overlapping_faults(plan, fault))
+    reference_logs = run_plan(with_faults(plan, (fault_at("kill", "sent", 10**9),))).logs
+    for fault in (fault_at(kind, event, 2) for kind in ("kill", "power") for event in ("sync", "send", "sent")):
+        judged = run_plan(with_faults(plan, (fault,)))
         (window,) = judged.result.faults
         assert window.proven, fault
         assert window.kind == fault.kind, fault
@@ -116,10 +113,10 @@ def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
         assert logs_before(judged.logs, struck_s) == logs_before(reference_logs, struck_s)
 
 
-def test_a_fault_at_the_end_of_the_main_phase_is_recorded_and_lifted():
+def test_a_fault_that_outlasts_the_main_phase_is_recorded_and_lifted():
     plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
-    last = list_single_faults(find_injection_points(plan), ("kill",), 0.2)[-1]
-    judged = run_plan(with_overlapping_faults(plan, last))
+    last = fault_at("kill", "sent", 20)
+    judged = run_plan(with_faults(plan, (last,)))
     (window,) = judged.result.faults
     assert window.proven
     assert all("now running" in lines[-1] for lines in judged.logs.values())
