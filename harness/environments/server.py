@@ -417,7 +417,7 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
             preexec_fn=partial(switch_user, command.user),
         )
     except (OSError, subprocess.SubprocessError) as error:
-        os.write(1, f"{command.words[0]} cannot be started: {error}\n".encode())
+        _write_note(f"{command.words[0]} cannot be started: {error}")
         return CANNOT_START
     # The stop runs on a thread, because the processes that end must be reaped meanwhile.
     list_family = partial(find_descendants, os.getpid())
@@ -457,7 +457,7 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
             continue
         others = find_descendants(os.getpid())
         if others and not is_stopping:
-            os.write(1, f"The server's first process ended, so the {len(others)} others are killed.\n".encode())
+            _write_note(f"The server's first process ended, so the {len(others)} others are killed.")
             with contextlib.suppress(TimeoutError):  # one that waits for a hung disk dies later
                 signal_all(os.getpid(), signal.SIGKILL)
 
@@ -713,6 +713,11 @@ def main(verb: str, arguments: Sequence[str]) -> int:
         for name in names:
             control(verb, name)
     return 0
+
+
+def _write_note(text: str) -> None:
+    """Add a line to the server's log, with the prefix of `splitbrain/history/log_notes.py`."""
+    os.write(1, f"splitbrain: {text}\n".encode())
 
 
 if __name__ == "__main__":

@@ -26,6 +26,7 @@ from splitbrain.base.clock import wall_ns
 from splitbrain.base.errors import InfrastructureError, SetupError
 from splitbrain.base.passwords import make_password
 from splitbrain.history.exit_reasons import find_exit_reason
+from splitbrain.history.log_notes import NOTE_PREFIX
 from splitbrain.history.servers import CRASHED, Overrun, ServerExit, describe_program, quote_log
 from splitbrain.interfaces.product_protocol import Members, Start, is_listening
 from splitbrain.interfaces.protocols import Cluster, Net, ProcessState
@@ -468,7 +469,7 @@ class SupervisedNode(ABC):
 
     async def _note_exit_in_log(self, program: SupervisedProgram, program_exit: ProgramExit) -> None:
         """The checker of logs reads this line (`harness/health/log_pattern.py`)."""
-        await self._write_to_log(program.name, f"splitbrain: {program.title} exited with code {program_exit.code}")
+        await self._write_to_log(program.name, f"{NOTE_PREFIX}{program.title} exited with code {program_exit.code}")
 
     def _is_declared_normal(self, program_exit: ProgramExit) -> bool:
         """Whether the system lists the exit status in `normal_exits`. A mistyped command is never started again."""

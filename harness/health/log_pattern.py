@@ -36,6 +36,7 @@ from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.history import History
 from splitbrain.history.exit_reasons import FATAL_LINES, SEARCHED_LINES, is_stack_frame, make_signature
+from splitbrain.history.log_notes import EXIT_NOTE, NOTE_PREFIX
 from splitbrain.history.servers import CRASHED
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
@@ -68,10 +69,6 @@ _CRASHES: Final = (
 PATTERN: Final = f"(?-i:{'|'.join((*_DETECTORS, *_CRASHES))})"
 """Matches the reports of a crash that runtimes print, in the case in which they print them."""
 DETECTOR_REPORT: Final = re.compile("|".join(_DETECTORS).encode())
-EXIT_NOTE: Final = re.compile(rb"splitbrain: .* exited with code (-?\d+)\s*$")
-"""The line that `environments/supervised.py` adds to a log when a program has exited."""
-KILL_NOTE: Final = b"The server's first process ended, so "
-"""Begins the line that `environments/server.py` adds when it kills what is left of a server."""
 CRASH_STATUSES: Final = CRASHED | {1, 2, 101, 255}
 """The exit statuses that follow a crash report: those of signals, and those of Java, Go, Rust and `exit(-1)`."""
 DAMAGE: Final = re.compile(
@@ -235,7 +232,7 @@ def _find_excused_lines(path: Path, matcher: _CrashMatcher, allowed_exits: Colle
     report: list[int] = []  # the first and the last line of the latest crash report
     number = 0
     for number, line in enumerate(_read_lines(path), 1):
-        if note := EXIT_NOTE.search(line):
+        if note := EXIT_NOTE.search(line.decode(errors="replace")):
             if int(note[1]) in statuses:
                 excused.append(range(min(last_lines, default=number), number))
                 # A handler of the signal may print a long stack trace in any format, while other threads go on logging.
@@ -302,7 +299,7 @@ class _CrashMatcher:
         """Whether a line means a crash."""
         if not self.crash.search(line):
             return False
-        if EXIT_NOTE.match(line) or line.startswith(KILL_NOTE):  # the harness wrote these
+        if line.startswith(NOTE_PREFIX.encode()):
             return False
         return self.healthy is None or not self.healthy.search(line)
 

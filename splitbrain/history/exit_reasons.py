@@ -11,6 +11,8 @@ import json
 import re
 from typing import Final
 
+from splitbrain.history.log_notes import EXIT_NOTE
+
 SEARCHED_LINES: Final = 200
 """How many lines at the end of a log are searched. A stack trace may follow the line that matters."""
 FATAL_LINES: Final = 20
@@ -45,7 +47,7 @@ def find_exit_reason(log: str, code: int) -> str:
     """
     lines: list[str] = []
     for line in log.splitlines()[-SEARCHED_LINES:]:
-        if line.startswith("splitbrain: "):
+        if EXIT_NOTE.match(line):
             lines = []  # what came before belongs to an earlier exit
         elif not is_stack_frame(line):
             lines.append(line.strip())

@@ -18,6 +18,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from splitbrain.history.audits import Audit
+from splitbrain.history.log_notes import EXIT_NOTE
 from splitbrain.history.op import NEMESIS, Op
 
 SERVER: Final = "server"
@@ -243,5 +244,5 @@ def quote_log(log: str) -> str:
     'starting / out of disk'
     """
     lines = [line.strip() for line in log.splitlines() if line.strip()]
-    own_lines = [line for line in lines if not line.startswith("splitbrain: ")]
+    own_lines = [line for line in lines if not EXIT_NOTE.match(line)]
     return " / ".join(own_lines[-LAST_LINES:]) or "its log is empty"

@@ -8,8 +8,10 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+from splitbrain.history.log_notes import NOTE_PREFIX
+
 LOG_BYTES_MAX: Final = 64 << 20
-DROPPED: Final = b"splitbrain: the oldest lines of this log were dropped, because it grew too long\n"
+DROPPED: Final = f"{NOTE_PREFIX}the oldest lines of this log were dropped, because it grew too long\n".encode()
 
 
 class KeptLog:

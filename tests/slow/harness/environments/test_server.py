@@ -113,7 +113,7 @@ def test_all_processes_are_killed_when_the_first_one_exits(keeper: subprocess.Po
     os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)
     assert keeper.wait(120) == 128 + signal.SIGKILL
     assert keeper.stdout is not None
-    assert keeper.stdout.read() == b"The server's first process ended, so the 2 others are killed.\n"
+    assert keeper.stdout.read() == b"splitbrain: The server's first process ended, so the 2 others are killed.\n"
 
 
 def test_a_server_logs_in_utc_whatever_the_zone_of_its_machine(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -139,7 +139,7 @@ def test_a_value_that_would_accuse_every_server_or_means_nothing_is_refused(opti
 def test_the_lines_that_the_harness_adds_to_a_log_are_no_crash(tmp_path):
     (tmp_path / "n1").mkdir()
     log = tmp_path / "n1" / "server.log"
-    log.write_text("The server's first process ended, so the 1 others are killed.\n")
+    log.write_text("splitbrain: The server's first process ended, so the 1 others are killed.\n")
     checker = LogPattern(tmp_path, pattern="killed")
     assert checker.check(History(Header(), []), Budget()).answer == "valid"
     log.write_text("the worker was killed\n")
