@@ -26,6 +26,7 @@ from splitbrain.harness.faults.fault import (
     draw_log_uniform,
     on_each_node,
 )
+from splitbrain.history.faults import KILLED_TO_HEAL
 from splitbrain.interfaces.protocols import TRACER, BreaksDisks, Disks, FindsUsedFiles, Processes
 from splitbrain.randomness.streams import Streams
 from splitbrain.verdicts.fault_facts import STARTS_AGAIN, Damage, Verbs
@@ -62,11 +63,12 @@ class BrokenDisk:
 
     async def lift(self, nodes: Nodes) -> Evidence:
         """Repair the disks and restart the servers that crashed, as an operator would."""
-        results = await on_each_node(nodes, self._disks.mend_disk)
+        repairs = await on_each_node(nodes, self._disks.mend_disk)
         states = await on_each_node(nodes, self._processes.state)
         await on_each_node(nodes, self._processes.start)
-        texts = [f"{text}; server was {state}" for text, state in zip(results, states, strict=True)]
-        return Evidence(describe_nodes(nodes, texts), proven=True)
+        texts = [f"{repair.evidence}; server was {state}" for repair, state in zip(repairs, states, strict=True)]
+        killed = [node for node, repair in zip(nodes, repairs, strict=True) if repair.killed_server]
+        return Evidence(describe_nodes(nodes, texts), proven=True, figures={KILLED_TO_HEAL: killed} if killed else {})
 
 
 class FailedCall(BrokenDisk):

@@ -25,7 +25,7 @@ from msgspec.structs import replace
 from splitbrain.base.memory import gc_paused
 from splitbrain.base.words import format_number
 from splitbrain.history import History
-from splitbrain.history.servers import KILLED_TO_LIFT, Overrun
+from splitbrain.history.servers import Overrun
 from splitbrain.history.upgrades import find_upgrades
 from splitbrain.plan.plan import Service
 from splitbrain.reports.story.calls import ClientCall, label_call
@@ -175,9 +175,8 @@ def _list_forced_kills(result: Result, sources: StorySources) -> tuple[str, ...]
     """Describe the kills that nobody planned. Equal ones share a sentence."""
     kills = Counter(overrun.detail for overrun in sources.slow_stops)
     for fault in result.faults:
-        for node in fault.nodes:
-            if any(f"{node} {KILLED_TO_LIFT}" in evidence for evidence in fault.evidence):
-                kills[f"{node} {KILLED_TO_LIFT} to end the fault {fault.kind}."] += 1
+        for node in fault.killed_to_heal:
+            kills[f"{node} had its server killed to end the fault {fault.kind}."] += 1
     sentences = [text if count == 1 else f"{text} That happened {count} times." for text, count in kills.items()]
     return tuple(sanitize(sentence) for sentence in sentences)
 

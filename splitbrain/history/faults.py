@@ -34,6 +34,8 @@ WITHOUT_PROOF: Final = "without_proof"
 """The field of an injection that is true if its only evidence is the success of the user's command."""
 FILE_DAMAGE: Final = "file_damage"
 """The field of a power failure's completion that lists for each node what became of its files."""
+KILLED_TO_HEAL: Final = "killed_to_heal"
+"""The field of a lifting that lists the nodes whose servers had to be killed for it."""
 CUT_SHORT: Final = "cut_short"
 """The field of an injection that is true if a crash point in its phase came before it was complete."""
 ONLY_BYSTANDERS: Final = "only_bystanders"
@@ -51,6 +53,7 @@ class FaultWindow:
         program: The only program of these nodes that it was aimed at; "" for whole nodes.
         crash_point: The file call that it waited for, as in "just after `dump` is renamed"; else "".
         file_damage: Each node and what a power failure undid or tore there, as in ("n1", "log is torn").
+        killed_to_heal: The nodes whose servers had to be killed to heal it.
         detail: A description for people, such as "n1 n2 | n3 n4 n5".
         roles, phase: The role of each node, and what the cluster was doing, when the fault was injected; empty if
             that is unknown (`splitbrain.history.circumstances`).
@@ -93,6 +96,7 @@ class FaultWindow:
     program: str = ""
     crash_point: str = ""
     file_damage: tuple[tuple[str, str], ...] = ()
+    killed_to_heal: tuple[str, ...] = ()
     is_unmet: bool = False
     only_bystanders: bool = False
     lifting_ns: int = 0
@@ -242,6 +246,7 @@ class _WindowBuilder:
             only_bystanders=fields.get(ONLY_BYSTANDERS) is True,
             certain_until=window.certain_until or invocation.index,
             reached=reached,
+            killed_to_heal=_read_names(fields, KILLED_TO_HEAL),
             refutation=_read_text(fields, "refutation"),
             evidence=window.evidence + _read_evidence(op, fields),
         )

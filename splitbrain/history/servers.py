@@ -36,8 +36,6 @@ KILLED: Final = 137
 """The exit status after SIGKILL."""
 CRASHED: Final = frozenset({132, 133, 134, 135, 136, 139, 159})
 """The exit statuses after SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE, SIGSEGV and SIGSYS."""
-KILLED_TO_LIFT: Final = "had its server killed"
-"""The evidence of a fault says this of a node if the fault could not be lifted otherwise."""
 LAST_LINES: Final = 4
 """How many lines of a log are quoted."""
 

@@ -284,8 +284,8 @@ class BreaksDisks(Disks, Protocol):
     async def break_disk(self, node: str, kind: str) -> str:
         """Break the disk and return evidence as text, such as the error of a test write."""
 
-    async def mend_disk(self, node: str) -> str:
-        """Lift whatever `break_disk` did; returns evidence. Idempotent."""
+    async def mend_disk(self, node: str) -> DiskRepair:
+        """Lift whatever `break_disk` did. Idempotent."""
 
     async def corrupt(self, node: str, path: str, kind: str, amount: int, seed: int) -> str:
         """Damage a file permanently, and return a description.
@@ -296,6 +296,13 @@ class BreaksDisks(Disks, Protocol):
             amount: How many bytes to damage.
             seed: Picks the file and the offset.
         """
+
+
+class DiskRepair(NamedTuple):
+    """The evidence that a disk works again, and whether its server had to be killed for that."""
+
+    evidence: str
+    killed_server: bool = False
 
 
 class PowerLoss(NamedTuple):

@@ -36,6 +36,7 @@ class FaultEvidence(msgspec.Struct, frozen=True):
         program: The only program of its nodes that it hit; empty if it hit whole nodes.
         crash_point: The file call that it waited for, as in "just after `dump` is renamed"; else empty.
         file_damage: Each node and what a power failure undid or tore there, as in ["n1", "log is torn"].
+        killed_to_heal: The nodes whose servers had to be killed to heal it.
         offset_ms: The largest clock offset that was measured on its nodes, without a sign; 0 if none was.
         facts: What its kind does.
     """
@@ -58,6 +59,7 @@ class FaultEvidence(msgspec.Struct, frozen=True):
     program: str = ""
     crash_point: str = ""
     file_damage: tuple[tuple[str, str], ...] = ()
+    killed_to_heal: tuple[str, ...] = ()
     offset_ms: float = 0.0
     facts: FaultFacts = UNKNOWN
 

@@ -9,7 +9,7 @@ from typing import Any
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.faults.fault import cancel_repeating_faults
-from splitbrain.interfaces.protocols import Cluster, LinkShape
+from splitbrain.interfaces.protocols import Cluster, DiskRepair, LinkShape
 
 NODES = ("n1", "n2", "n3")
 CALM_TRIP_MS = 0.1
@@ -167,11 +167,11 @@ class FakeMachines(Cluster):
         self.states[node] = "stopped"
         return f"a test write: {kind}"
 
-    async def mend_disk(self, node: str) -> str:
+    async def mend_disk(self, node: str) -> DiskRepair:
         if not self.obeys("mend_disk"):
             raise InfrastructureError(f"{node}: its disk should be well again.")
         self.broken.pop(node, None)
-        return "a test write: written"
+        return DiskRepair("a test write: written")
 
     async def corrupt(self, node: str, path: str, kind: str, amount: int, seed: int) -> str:
         assert self.states[node] == "stopped"

@@ -22,7 +22,7 @@ from splitbrain.harness.environments.linux.node_image import DISK_TOOL, SYNC_FAU
 from splitbrain.harness.environments.linux.traced_disks import TRACED_BREAKAGES, Result, TracedDisks
 from splitbrain.harness.environments.linux.volume import Volume
 from splitbrain.harness.environments.traced_files import AskTracer
-from splitbrain.history.servers import KILLED_TO_LIFT
+from splitbrain.interfaces.protocols import DiskRepair
 
 LOOP_BREAKAGES: Final = ("full", "read-only", "slow", "hung")
 SLOW_BYTES_PER_S: Final = 20_480
@@ -83,7 +83,7 @@ class DockerDisks(TracedDisks):
             raise InfrastructureError(f"{node}: its disk should be {kind}, but {describe_probe(probe)}.")
         return f"{describe_probe(probe)}; before, {describe_probe(before)}"
 
-    async def mend_disk(self, node: str) -> str:
+    async def mend_disk(self, node: str) -> DiskRepair:
         if self._broken.get(node) in TRACED_BREAKAGES:
             return await super().mend_disk(node)
         kind = self._broken.pop(node, None)
@@ -93,7 +93,7 @@ class DockerDisks(TracedDisks):
             raise InfrastructureError(f"{node}: its disk should be well again, but {describe_probe(probe)}.")
         if kind is not None:
             self._get_volume(node).resume_watcher()
-        return f"{KILLED_TO_LIFT}; {describe_probe(probe)}" if was_killed else describe_probe(probe)
+        return DiskRepair(describe_probe(probe), killed_server=was_killed)
 
     async def used_files(self, node: str) -> list[str]:
         server = self._nodes[node]

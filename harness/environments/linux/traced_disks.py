@@ -19,7 +19,7 @@ from splitbrain.harness.environments.linux.node_image.sync_faults import BREAKAG
 from splitbrain.harness.environments.linux.volume import Volume
 from splitbrain.harness.environments.supervised import SupervisedNode
 from splitbrain.harness.environments.traced_files import AskTracer
-from splitbrain.interfaces.protocols import PowerLoss
+from splitbrain.interfaces.protocols import DiskRepair, PowerLoss
 
 Result = TypeVar("Result")
 TRACED_BREAKAGES: Final = frozenset(BREAKAGES)
@@ -80,9 +80,9 @@ class TracedDisks(ABC):
         self._broken[node] = kind
         return await self._trace(node, kind)
 
-    async def mend_disk(self, node: str) -> str:
+    async def mend_disk(self, node: str) -> DiskRepair:
         self._broken.pop(node, None)
-        return f"{await self._run_sync_faults(node, 'off')} calls of the server were changed"
+        return DiskRepair(f"{await self._run_sync_faults(node, 'off')} calls of the server were changed")
 
     async def count_encounters(self, nodes: Sequence[str]) -> int | None:
         """The number of changed calls on these nodes; None if no fault that changes calls is active."""

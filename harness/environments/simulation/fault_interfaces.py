@@ -16,7 +16,7 @@ from splitbrain.harness.environments.simulation.disk_failures import BREAKAGES, 
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.network import ROUND_TRIP_GAP_S
 from splitbrain.harness.environments.simulation.node import SimNode
-from splitbrain.interfaces.protocols import Cut, LinkShape, ProcessState
+from splitbrain.interfaces.protocols import Cut, DiskRepair, LinkShape, ProcessState
 from splitbrain.randomness.streams import Streams
 
 DAMAGES: Final = ("truncate", "bitflip")
@@ -158,11 +158,11 @@ class SimDisks:
         host.loop.note("disk", node, f"breaks: {kind}")
         return self._describe_test_write(host)
 
-    async def mend_disk(self, node: str) -> str:
+    async def mend_disk(self, node: str) -> DiskRepair:
         host = self._nodes[node]
         host.repair_disk()
         host.loop.note("disk", node, "mended")
-        return self._describe_test_write(host)
+        return DiskRepair(self._describe_test_write(host))
 
     async def corrupt(self, node: str, path: str, kind: str, amount: int, seed: int) -> str:
         if kind not in DAMAGES:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -17,8 +18,9 @@ from splitbrain.harness.faults.membership import Membership
 from splitbrain.harness.faults.nemesis import lifting_order
 from splitbrain.harness.faults.targets import resolve
 from splitbrain.harness.runs.default_faults import CLIENT_KINDS
-from splitbrain.history.op import Op
-from splitbrain.interfaces.protocols import LinkShape
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.interfaces.protocols import DiskRepair, LinkShape
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
 from splitbrain.randomness.streams import Streams
@@ -481,3 +483,11 @@ def test_a_disk_fault_is_proven_only_where_the_server_uses_a_file(kind: str) -> 
 
 def test_every_kind_of_fault_says_which_real_event_it_stands_for() -> None:
     assert [name for name, kind in general_faults().items() if not kind.real_event or not kind.differs] == []
+
+
+def test_a_kill_that_healing_a_disk_needed_is_in_the_history() -> None:
+    machines = FakeMachines()
+    machines.mend_disk = AsyncMock(return_value=DiskRepair("written", killed_server=True))
+    (start, stop), _ = run_faults(machines, "start-disk-read-only", "stop-disk-read-only")
+    (window,) = fault_windows([Op(process=NEMESIS, f=start.f), start, Op(process=NEMESIS, f=stop.f), stop])
+    assert window.killed_to_heal == ("n2",)

@@ -19,7 +19,7 @@ from splitbrain.harness.judging.suites import suite_of
 from splitbrain.history import Header, History
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.op import NEMESIS, Op
-from splitbrain.history.servers import KILLED_TO_LIFT, Limit, Overrun
+from splitbrain.history.servers import Limit, Overrun
 from splitbrain.plan import Plan
 from splitbrain.promises.explain import RunPromises
 from splitbrain.promises.table import Break, PromiseTable, stale_reads
@@ -626,7 +626,7 @@ def test_a_story_names_every_kill_that_nobody_planned() -> None:
         start_ns=0,
         stop_ns=1,
         proven=True,
-        evidence=(f"n2 a test write: written, n3 {KILLED_TO_LIFT}; a test write: written",),
+        killed_to_heal=("n3",),
     )
     result = msgspec.structs.replace(judge_by_model(lost_append()), faults=(remount,))
     text = format_story(build_story(result, StorySources(lost_append(), slow_stops=slow_stops)), width=200)

@@ -181,7 +181,7 @@ def test_a_sync_that_lies_is_a_call_of_the_server_that_did_nothing(beating: Up) 
     assert "fsync(" in beating.do(disks.break_disk("n3", "lying-fsync"))
     assert eventually(lambda: beating.do(disks.count_encounters(["n3"])) > 5)
     assert {state_of(beating, "n3", process)["sync"] for process in PROCESSES} == {"done"}
-    assert int(beating.do(disks.mend_disk("n3")).split()[0]) > 5
+    assert int(beating.do(disks.mend_disk("n3")).evidence.split()[0]) > 5
 
 
 def silent_links(up: Up, node: str) -> set[str]:

@@ -99,7 +99,7 @@ def test_a_broken_disk_answers_with_its_error_until_it_is_mended(kind, number, m
         evidence = await cluster.disks.break_disk("n1", kind)
         await asyncio.sleep(1)
         mended_ns = loop.now_ns()
-        mend_evidence = await cluster.disks.mend_disk("n1")
+        mend_evidence, _ = await cluster.disks.mend_disk("n1")
         await asyncio.sleep(1)
         return broken_ns, mended_ns, evidence, mend_evidence
 

@@ -196,7 +196,7 @@ def test_a_disk_becomes_read_only_under_a_program_that_writes(breakable: Up) -> 
     assert eventually(lambda: "held" in engine("exec", breakable.container("n2"), "ls", DATA))
     assert "Read-only" in breakable.do(disks.break_disk("n2", "read-only"))
     engine("exec", breakable.container("n2"), "pkill", "sleep")
-    assert "written" in breakable.do(disks.mend_disk("n2"))
+    assert "written" in breakable.do(disks.mend_disk("n2")).evidence
     assert breakable.do(breakable.processes.state("n2")) == "running"
 
 
@@ -266,6 +266,6 @@ def test_a_disk_can_hang_and_be_mended_under_a_wrong_clock(breakable: Up) -> Non
     try:
         assert "hangs" in breakable.do(disks.break_disk("n1", "hung"))
     finally:
-        mended = breakable.do(disks.mend_disk("n1"))
+        mended = breakable.do(disks.mend_disk("n1")).evidence
         breakable.do(clocks.set_offset_ns("n1", 0))
     assert "written" in mended
