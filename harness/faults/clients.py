@@ -177,6 +177,7 @@ def _client_fault(
     return FaultKind(
         summary=summary,
         needs={CLIENTS},
+        records_changes=True,
         make=make,
         effect="disturbs clients",
         verbs=Verbs(start=start, end=("is reached by clients as usual", "are reached by clients as usual")),

@@ -280,7 +280,7 @@ def format_offsets(offsets: Offsets) -> str:
     return ", ".join(f"{node} {round(offset / MILLISECOND_NS):+d} ms" for node, offset in offsets.items())
 
 
-_clock_fault = partial(FaultKind, needs={"clocks"}, slot="clock", effect="shifts clocks")
+_clock_fault = partial(FaultKind, records_changes=True, needs={"clocks"}, slot="clock", effect="shifts clocks")
 
 CLOCK_SKEW: Final = _clock_fault(
     "let wall clocks jump",

@@ -166,6 +166,8 @@ class FaultKind:
             is then a phase for crash points, which lasts until it is lifted. Its injection may be cancelled.
         is_tailored: Whether it was written to show one known bug. A hunt draws it only if the user names it.
         is_own: Whether a plan declares it. No other plan can have it then.
+        records_changes: Whether all that it changes is in the undo log, as when it acts only through the cluster's
+            fault interfaces. If not, a killed run tells the user to check its nodes.
         timeout_s: How long it may take to inject or to lift, if it has a limit of its own; else 0.
         real_event: What it stands for in production, as a sentence.
         differs: Where the injected fault does more or less than that; "" if no difference is known.
@@ -188,6 +190,7 @@ class FaultKind:
     is_phase: bool = False
     is_tailored: bool = False
     is_own: bool = False
+    records_changes: bool = False
     timeout_s: float = 0.0
     effect: Effect = "other"
     damage: Damage = "none"

@@ -354,6 +354,7 @@ def _shaping_kind(summary: str, field: str, real_event: str, differs: str = ONLY
     return FaultKind(
         summary,
         needs={"net", "shapes"},
+        records_changes=True,
         make=partial(ShapedLinks, field=field),
         slot="shape",
         effect="degrades",
@@ -409,6 +410,7 @@ HELD_BACK: Final = Verbs(
 CLOG: Final = FaultKind(
     "hold back all messages on a link, then deliver them at once",
     needs={"net", "clogs"},
+    records_changes=True,
     make=Clog,
     slot="cut",
     effect="cuts",
@@ -419,6 +421,7 @@ CLOG: Final = FaultKind(
 SWIZZLE: Final = FaultKind(
     "clog the links of one node after another, and release them in another order",
     needs={"net", "clogs"},
+    records_changes=True,
     make=Swizzle,
     slot="cut",
     effect="cuts",

@@ -134,6 +134,7 @@ CPU: Final = FaultKind(
     "limit nodes to a share of a core",
     needs={"processes", "limits"},
     family="resources",
+    records_changes=True,
     make=SlowCpu,
     slot="cpu",
     hits_programs=True,
@@ -144,6 +145,7 @@ MEMORY: Final = FaultKind(
     "leave nodes little memory",
     needs={"processes", "limits"},
     family="resources",
+    records_changes=True,
     make=LittleMemory,
     holds=True,
     hits_programs=True,
@@ -155,6 +157,7 @@ MEMORY: Final = FaultKind(
 FREEZE: Final = FaultKind(
     "stop everything on a node",
     needs={"processes", "freezes"},
+    records_changes=True,
     make=Freeze,
     holds=True,
     effect="pauses",

@@ -225,6 +225,7 @@ CONNECTS_AGAIN: Final = ("can connect again", "can connect again")
 PARTITION: Final = FaultKind(
     "cut links between nodes, one way or both",
     needs={"net"},
+    records_changes=True,
     make=Partition,
     slot="cut",
     has_shape=True,
@@ -237,6 +238,7 @@ PARTITION: Final = FaultKind(
 RESET: Final = FaultKind(
     "reset connections between nodes",
     needs={"net", "ports"},
+    records_changes=True,
     make=lambda context: Partition(context, ResetNet(context)),
     slot="cut",
     has_shape=True,
@@ -249,6 +251,7 @@ RESET: Final = FaultKind(
 PORT: Final = FaultKind(
     "cut only the port of the servers",
     needs={"net", "ports"},
+    records_changes=True,
     make=lambda context: Partition(context, PortNet(context), between_servers=True),
     slot="cut",
     has_shape=True,

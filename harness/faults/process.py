@@ -229,7 +229,7 @@ def _pause(context: FaultContext) -> Silenced:
     return Silenced(processes, silence=processes.pause, resume=processes.resume, state="paused")
 
 
-_process_fault = partial(FaultKind, needs={"processes"}, holds=True, hits_programs=True)
+_process_fault = partial(FaultKind, records_changes=True, needs={"processes"}, holds=True, hits_programs=True)
 
 KILL: Final = _process_fault(
     "kill servers, then start them",
@@ -291,6 +291,7 @@ CRASH_LOOP: Final = _process_fault(
 POWER: Final = FaultKind(
     "cut the power: data that was never fsynced is lost",
     needs={"processes", "disks"},
+    records_changes=True,
     make=PowerFailure,
     holds=True,
     is_instant=True,

@@ -39,7 +39,7 @@ class FaultRunner:
         active: The fault in force, as recorded in the history; None if it is not in force.
         phases: Is told when the fault makes its nodes start, catch up, or do other work.
         outlives_run: Whether the fault changes something that the run does not tear down.
-        change: The ledger entry of such a fault, if it runs a product's or a plugin's code, which records nothing.
+        change: The ledger entry of such a fault, unless it records its own changes.
         has_failed_to_heal: Whether an attempt to lift such a fault has failed.
     """
 
@@ -114,10 +114,8 @@ class FaultRunner:
         self._deactivate(is_undone=is_undone)
 
     def _record_change(self, nodes: Nodes) -> None:
-        """The faults of this package act through the cluster's interfaces, which record their own changes."""
         cluster = self.context.cluster
-        is_builtin = type(self.fault).__module__.startswith(f"{__package__}.") and not self.kind.changes_members
-        if cluster.ledger is not None and cluster.outlives_run and not is_builtin and not self.kind.is_own:
+        if cluster.ledger is not None and cluster.outlives_run and not self.kind.records_changes:
             name = f"the fault {self.context.kind} on {' '.join(nodes)} ({self.kind.summary})"
             self.change = cluster.ledger.add(LedgerEntry(MANUAL, name, "check these nodes, and repair them by hand"))
 

@@ -94,6 +94,7 @@ def _build_kind(name: str, own: OwnFault) -> FaultKind:
         slot=f"own {name}",
         target=own.target,
         is_own=True,
+        records_changes=True,
         timeout_s=own.timeout_s,
         effect=effect,
         damage="none" if effect in SPARES_SERVERS else "while recovering",

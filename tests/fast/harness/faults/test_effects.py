@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
@@ -12,11 +13,12 @@ from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.catalogue import find_fault, general_faults, system_faults, validate_faults
 from splitbrain.harness.faults.clock import DriftSample
 from splitbrain.harness.faults.disk import nodes_to_damage
-from splitbrain.harness.faults.fault import NotNow, cancel_repeating_faults
+from splitbrain.harness.faults.fault import Evidence, FaultKind, NotNow, cancel_repeating_faults
 from splitbrain.harness.faults.links import is_calm, links_of, matches_shape
 from splitbrain.harness.faults.membership import Membership
 from splitbrain.harness.faults.nemesis import lifting_order
-from splitbrain.harness.faults.targets import resolve
+from splitbrain.harness.faults.runner import FaultRunner
+from splitbrain.harness.faults.targets import ClusterView, resolve
 from splitbrain.harness.runs.default_faults import CLIENT_KINDS
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import NEMESIS, Op
@@ -491,3 +493,16 @@ def test_a_kill_that_healing_a_disk_needed_is_in_the_history() -> None:
     (start, stop), _ = run_faults(machines, "start-disk-read-only", "stop-disk-read-only")
     (window,) = fault_windows([Op(process=NEMESIS, f=start.f), start, Op(process=NEMESIS, f=stop.f), stop])
     assert window.killed_to_heal == ("n2",)
+
+
+@pytest.mark.parametrize(("records_changes", "entries"), [(True, 0), (False, 1)])
+def test_a_fault_gets_an_entry_in_the_undo_log_unless_it_makes_its_own(records_changes: bool, entries: int) -> None:
+    fault = SimpleNamespace(inject=AsyncMock(return_value=Evidence("louder", proven=True)))
+    kind = FaultKind("louder", needs=set(), make=lambda _: fault, records_changes=records_changes)
+    context = MagicMock(choose_nodes=lambda _: ("n1",))
+    asyncio.run(FaultRunner("louder-1", kind, context).inject(Op(f="start-louder"), ClusterView()))
+    assert context.cluster.ledger.add.call_count == entries
+
+
+def test_of_the_general_faults_only_membership_needs_a_manual_repair() -> None:
+    assert [name for name, kind in general_faults().items() if not kind.records_changes] == ["membership"]
