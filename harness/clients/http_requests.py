@@ -12,8 +12,9 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -90,7 +91,11 @@ class Request:
 
     def fill_in(self, values: Mapping[str, str]) -> tuple[str, bytes | None, dict[str, str]]:
         """Return the path, the body and the headers, with these texts for the placeholders, by name."""
-        path = _fill_in(self.path, {name: quote(text, safe="") for name, text in values.items()})
+        encode = partial(quote, safe="", errors="surrogateescape")
+        path, separator, query = self.path.partition("?")
+        # Before the query, a variable may stand for several segments of the path.
+        path = _fill_in(path, {name: encode(text) for name, text in values.items()})
+        path += separator + _fill_in(query, values, encode)
         headers = {name: _fill_in(text, values) for name, text in self.headers.items()}
         if not self.body:
             return path, None, headers
@@ -266,9 +271,9 @@ def _parse_statuses(option: str, settings: Mapping[str, Any]) -> frozenset[int]:
     return frozenset(map(int, words))
 
 
-def _fill_in(template: str, values: Mapping[str, str]) -> str:
+def _fill_in(template: str, values: Mapping[str, str], encode: Callable[[str], str] = str) -> str:
     def replace(match: re.Match[str]) -> str:
-        return os.environ[match["variable"]] if match["variable"] else values[match["name"]]
+        return encode(os.environ[match["variable"]] if match["variable"] else values[match["name"]])
 
     return PLACEHOLDER.sub(replace, template)
 

@@ -98,3 +98,10 @@ def test_a_list_whose_reads_may_lag_is_refused_with_advice_that_works(promise: s
         resolve(plan_with(READ | {"http_append": request}, promises=(promise,)))
     test = resolve(plan_with(READ | {"http_add": request}, promises=("eventual",)))
     assert [checker.info.name for checker in test.checkers] == ["eventual"]
+
+
+def test_a_variable_is_percent_encoded_in_a_query(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("BASE", "api/v1")
+    monkeypatch.setenv("TOKEN", "a+b&c")
+    api = parse_api({**WRITE, "http_read": "GET /${BASE}?key={key}&token=${TOKEN}"})
+    assert api.reads["write"].fill_in({"key": "k 1"})[0] == "/api/v1?key=k%201&token=a%2Bb%26c"
