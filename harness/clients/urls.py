@@ -64,6 +64,9 @@ NOT_ALLOWED_S: Final = 8.0
 """How long such an error may last. A server that is new may still be creating its accounts."""
 RETRY_S: Final = 0.2
 REMOVE_S: Final = 15.0
+"""How long a removal that fails is tried again."""
+SLOW_REMOVE_S: Final = 120.0
+"""How long a removal may take while the servers answer each of its requests."""
 TEST_DATA: Final = "test data"
 CALL_S: Final = 5.0
 """The timeout of one request while a run's data is created or removed."""
@@ -371,9 +374,10 @@ class UrlClients(System):
         members = self._members_at(addresses)
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + min(REMOVE_S, shutdown.get_time_left_s() / 2)
+        end_s = loop.time() + min(SLOW_REMOVE_S, shutdown.get_time_left_s() / 2)
         for attempt in itertools.count(1):
             try:
-                await asyncio.wait_for(call(self.remove, members), max(deadline_s - loop.time(), RETRY_S))
+                await asyncio.wait_for(call(self.remove, members), max(end_s - loop.time(), RETRY_S))
                 return
             except Exception as error:  # a driver may raise anything
                 if loop.time() >= deadline_s or (attempt >= len(members.nodes) and not retries):

@@ -243,3 +243,18 @@ def test_data_stays_in_the_ledger_unless_its_creation_definitely_failed(error, i
             asyncio.run(clients.begin_run(CLUSTER, {}, deadline_s=0))
         asyncio.run(clients.end_run(removes=True))
     assert any(clients.data_name in change.entry.name for change in list_leftovers()) == is_kept
+
+
+def test_a_slow_removal_is_not_cut_off_when_the_time_for_retries_ends(monkeypatch) -> None:
+    monkeypatch.setattr(client_urls, "REMOVE_S", 0)
+    monkeypatch.setattr(client_urls, "RETRY_S", 0.001)
+    removed = []
+
+    async def remove(members) -> None:
+        await asyncio.sleep(0.05)
+        removed.append(members.nodes[0].name)
+
+    clients = find_url_clients({"client": "redis://{host}:{port}"})
+    clients.remove = remove
+    asyncio.run(clients.remove_data({"n1": ("db", 1)}, retries=True))
+    assert removed == ["n1"]
