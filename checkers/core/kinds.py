@@ -6,6 +6,20 @@ from typing import Final
 
 from splitbrain.verdicts.verdict import AnomalyKind
 
+ABORTED_READ: Final = AnomalyKind(
+    name="aborted-read",
+    headline="A failed write was read",
+    one="read shows a failed write",
+    many="reads show a failed write",
+    severity=82,
+)
+GARBAGE_READ: Final = AnomalyKind(
+    name="garbage-read",
+    headline="A value appeared that was never written",
+    one="read shows a value that was never written",
+    many="reads show a value that was never written",
+    severity=80,
+)
 TWO_HOLDERS: Final = AnomalyKind(
     name="two-holders",
     headline="A lock had two holders",
@@ -124,20 +138,8 @@ COMMON_KINDS: Final = (
         severity=85,
         cause="lost write",  # the holder's acquire was lost
     ),
-    AnomalyKind(
-        name="aborted-read",
-        headline="A failed write was read",
-        one="read shows a failed write",
-        many="reads show a failed write",
-        severity=82,
-    ),
-    AnomalyKind(
-        name="garbage-read",
-        headline="A value appeared that was never written",
-        one="read shows a value that was never written",
-        many="reads show a value that was never written",
-        severity=80,
-    ),
+    ABORTED_READ,
+    GARBAGE_READ,
     AnomalyKind(
         name="invented-element",
         headline="An element appeared that was never put in",

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import numpy as np
 
+from splitbrain.base import registry
 from splitbrain.base.deadline import TimeIsUp, checkpoint, deadline_after
 from splitbrain.base.memory import gc_paused
 from splitbrain.checkers import models
@@ -92,7 +93,7 @@ class Linearizability:
             return self._build_verdict(history, _judge_registers(history, wanted, budget), budget)
         declared = _find_sequential_model(wanted)
         if declared is None:
-            known = ", ".join(name for name in models.model_names() if _find_sequential_model(name))
+            known = ", ".join(name for name in registry.names("models") if _find_sequential_model(name))
             name = wanted if isinstance(wanted, str) else wanted.name
             reason = f"This checker knows the models {known}; the history is of a {name}."
             return Verdict(self.info.name, answer="unknown", summary=reason, reason=reason)

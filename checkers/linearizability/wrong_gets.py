@@ -15,6 +15,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from splitbrain.checkers.core.calls import Call
+from splitbrain.checkers.core.kinds import ABORTED_READ, GARBAGE_READ
 from splitbrain.checkers.core.symptoms import read_calls_by_key
 from splitbrain.history import Header, History
 from splitbrain.history.operations import FAIL
@@ -36,26 +37,14 @@ MISSED_PUT: Final = AnomalyKind(
     many="answers missed a finished write",
     cause="stale read",
 )
-REFUSED_PUT: Final = AnomalyKind(
-    name="aborted-read",
-    headline="A failed write was read",
-    one="read shows a failed write",
-    many="reads show a failed write",
-)
-NEVER_PUT: Final = AnomalyKind(
-    name="garbage-read",
-    headline="A value appeared that was never written",
-    one="read shows a value that was never written",
-    many="reads show a value that was never written",
-)
 
 _ANOMALY: Final = "non-linearizable"
 _GET: Final = "$client read $key and found $answer"
 _SUMMARIES: Final = {
     UNDELETED: f"$earlier_client's deletion of $key was acknowledged. $delay {_GET}.",
     MISSED_PUT: f"$earlier_client's write of $value to $key was acknowledged. $delay {_GET}.",
-    REFUSED_PUT: f"{_GET}, but that change had been refused.",
-    NEVER_PUT: f"{_GET}, but nobody had written that.",
+    ABORTED_READ: f"{_GET}, but that change had been refused.",
+    GARBAGE_READ: f"{_GET}, but nobody had written that.",
 }
 _ENDINGS: Final = {UNDELETED: ": $answer, the deleted value."}
 
@@ -99,8 +88,8 @@ def _explain_get(get: Call, calls: Sequence[Call], header: Header) -> tuple[Anom
 
     if not writers and not header.initial_unknown and value != _normalize(header.initial):
         if attempts:
-            return REFUSED_PUT, replace(case, earlier=attempts[-1].invoke)
-        return NEVER_PUT, case
+            return ABORTED_READ, replace(case, earlier=attempts[-1].invoke)
+        return GARBAGE_READ, case
 
     # The get missed the last finished change if every write of its value was over before that change began.
     finished = [change for change in changes if change.ok and change.response < get.invoke]

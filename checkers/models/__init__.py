@@ -32,7 +32,6 @@ __all__ = [
     "is_built_in",
     "is_model",
     "model",
-    "model_names",
     "observation",
 ]
 
@@ -40,14 +39,9 @@ _BUILT_IN_MODULES: Final = ("registers", "transactions", "collections", "locks",
 """These are tried first, one by one, because scanning entry points takes as long as judging a small history."""
 
 
-def model_names() -> list[str]:
-    """The names of all models, synonyms included, sorted."""
-    return registry.names("models")
-
-
 def is_model(name: str) -> bool:
     """Whether a model with this name exists."""
-    return _find_built_in(name) is not None or name in model_names()
+    return _find_built_in(name) is not None or name in registry.names("models")
 
 
 def is_built_in(wanted: Model | str) -> bool:

@@ -76,7 +76,7 @@ class RunPromises:
         fault that loses unsynced data as `power`. If there is none, it counts as all that it can amount to, such as
         `loss` as `partition`. Otherwise it keeps its name.
         """
-        mentioned = frozenset().union(*self.table.faults)
+        mentioned = self._mentioned_faults
         names = set(mentioned.intersection(kinds))
         # Without durability, `--promises` gives up data to a power failure. A disk error gets no such excuse.
         plain = PLAIN_FAULTS - {"power"} if self.covers_all_faults else PLAIN_FAULTS
@@ -116,7 +116,7 @@ class RunPromises:
         """
         if any(name not in self.settings for name in self.table.dimensions):
             return None
-        mentioned_faults = frozenset().union(*self.table.faults)
+        mentioned_faults = self._mentioned_faults
         relevant_faults = mentioned_faults & frozenset(faults)
         promise = self._look_up(self._configuration, relevant_faults, guarantee, kind)
         if promise.holds and set(faults) - mentioned_faults and not self.covers_all_faults:
@@ -145,6 +145,10 @@ class RunPromises:
         if remedy:
             return f"{self.system} with {option} does not promise {guarantee}; {remedy} does."
         return f"{self.system} does not promise {guarantee} here: {promise.reason}."
+
+    @property
+    def _mentioned_faults(self) -> Faults:
+        return frozenset().union(*self.table.faults)
 
     @property
     def _configuration(self) -> Configuration:

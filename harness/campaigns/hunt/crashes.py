@@ -121,7 +121,7 @@ class CrashDraws:
         """A single node always gets crashes. Real rounds are few, so it takes none that is meant for other faults."""
         return self._is_simulated or not self.kinds or self._is_due(round_number)
 
-    def choose_setup(self, round_number: int, *, may_resize: bool) -> tuple[bool, int | None]:
+    def choose_setup(self, round_number: int, *, has_served: bool) -> tuple[bool, int | None]:
         """Return whether a round is to have the plain workload, and its number of nodes; None for any.
 
         A crash harms only the last writes, and unusual workloads make few, or overwrite them at once. So the first real
@@ -132,7 +132,7 @@ class CrashDraws:
         earlier = (round_number - FIRST_CRASH_ROUND) // CRASH_EVERY
         if not earlier:
             return True, self._usual_nodes
-        if may_resize and not self._has_asked_for_one_node:
+        if has_served and not self._has_asked_for_one_node:
             self._has_asked_for_one_node = True
             return True, 1
         return earlier % 2 == 1, None

@@ -194,12 +194,12 @@ class SetupDraws:
         self,
         picks: Picks,
         *,
-        may_resize: bool,
+        has_served: bool,
         is_plain: bool = False,
         nodes: int | None = None,
         may_be_single: bool = True,
     ) -> tuple[Test, list[Column], list[Column]]:
-        """Choose a setup. Without `may_resize`, it has the usual number of nodes.
+        """Choose a setup. Until the system has served a round, it has the usual number of nodes.
 
         Args:
             is_plain: Whether it has the first workload, with its usual options. Once a round has been served, it
@@ -223,7 +223,7 @@ class SetupDraws:
         setup = replace(self._plainest, workload=workload)
 
         # Each step is kept only if the test still resolves.
-        if self._sizes and may_resize:
+        if self._sizes and has_served:
             sizes = {size: weight for size, weight in self._sizes.items() if size not in self._dropped_sizes}
             if not may_be_single and self._plainest.nodes > 1:
                 sizes.pop(Column(name="nodes", value="1"), None)
@@ -238,7 +238,7 @@ class SetupDraws:
             setup = self._prefer(replace(setup, configuration=self._promises.choose(picks)), setup)
         if not has_usual_options:
             setup = self._add_options(setup, contended or self._choose_unusual_options(workload, picks))
-        elif is_plain and may_resize:
+        elif is_plain and has_served:
             setup = self._add_options(setup, self._take_added_operations(workload, picks))
 
         test = self._find_test(setup)

@@ -209,11 +209,11 @@ class Swarm:
         random = Streams(seed).stream("swarm")
         picks = Picks(self._balancer, random, is_plain=self._rounds == 1)
         # Until real servers have worked, a failure with another size could as well be a mistake in their command.
-        may_resize = self._has_served or self.test.environment.is_simulated
-        is_plain, nodes = self._crashes.choose_setup(self._rounds, may_resize=may_resize)
+        has_served = self._has_served or self.test.environment.is_simulated
+        is_plain, nodes = self._crashes.choose_setup(self._rounds, has_served=has_served)
         test, setup_values, usual_values = self._setups.choose(
             picks,
-            may_resize=may_resize,
+            has_served=has_served,
             is_plain=is_plain,
             nodes=nodes,
             may_be_single=self._crashes.allows_single_node(self._rounds),

@@ -38,6 +38,7 @@ from splitbrain.base.clock import sleep_s
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.host_resources import list_mounts_below
 from splitbrain.base.ledger import Ledger
+from splitbrain.base.output import escape_unencodable
 from splitbrain.harness.environments.linux import unsynced_names
 from splitbrain.harness.environments.linux.host import ContainerOnHost, has_cgroup_v2, run_on_host
 from splitbrain.harness.environments.linux.node_image.disk_tool import find_written_size
@@ -201,7 +202,7 @@ class Volume:
                 torn.append(phrase)
         lost_bytes = self._count_lost_bytes(before)
         self.resume_watcher()
-        phrases = [_escape_bytes(phrase) for phrase in (*undone[:PHRASES_MAX], *torn[:PHRASES_MAX])]
+        phrases = [escape_unencodable(phrase) for phrase in (*undone[:PHRASES_MAX], *torn[:PHRASES_MAX])]
         return PowerLoss(lost_bytes, phrases, blind_spot)
 
     def fill(self) -> None:
@@ -331,11 +332,7 @@ class Volume:
             os.close(descriptor)
 
     def _list_files(self, folder: str = "") -> dict[str, os.DirEntry[str]]:
-        """List the regular files by their names below the data folder, without a system call for each.
-
-        After each call, this thread waits for the busy clients to give up the interpreter's lock. With the thousand
-        files of a database, a power failure took 20 s.
-        """
+        """List the regular files by their names below the data folder, without a system call for each."""
         files = {}
         for entry in sorted(os.scandir(self.folder / DATA / folder), key=lambda entry: entry.name):
             if entry.is_dir(follow_symlinks=False):
@@ -367,11 +364,6 @@ class Volume:
             if name in contents:
                 after[name] = _read_start(Path(entry), len(contents[name]))
         return count_lost_bytes(contents, after)
-
-
-def _escape_bytes(phrase: str) -> str:
-    """A history holds only UTF-8, but the name of a file may have any bytes."""
-    return os.fsencode(phrase).decode(errors="backslashreplace")
 
 
 def _identify(path: Path) -> tuple[int, bytes]:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.checkers.models import model, model_names
+from splitbrain.base import registry
+from splitbrain.checkers.models import model
 from tests.support.comparisons.models import KEYS, compare_model
 from tests.support.oracle.sequential import OBJECTS
 from tests.support.torture import Seeds, some_and_many
@@ -19,5 +20,5 @@ def test_the_general_engine_agrees_with_brute_force(name: str, seeds: Seeds) -> 
 
 
 def test_every_model_is_compared() -> None:
-    sequential = {model(name).name for name in model_names() if model(name).is_sequential}
+    sequential = {model(name).name for name in registry.names("models") if model(name).is_sequential}
     assert sequential == {model(name).name for name in OBJECTS}

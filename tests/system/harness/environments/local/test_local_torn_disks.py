@@ -121,7 +121,7 @@ def test_a_name_that_is_not_utf_8_is_escaped(volume: Volume) -> None:
         with path.open("a") as file:
             file.write("x" * 10_000)
         if damage := volume.lose_power_tearing(seed).damage:
-            assert damage[0].startswith("log-\\xff is torn")
+            assert damage[0].startswith("log-\\udcff is torn")
             return
     pytest.fail("no file was torn")
 
