@@ -4,10 +4,9 @@ from typing import Any
 
 from splitbrain.verdicts.fault_facts import find_facts
 from splitbrain.verdicts.result import FaultEvidence
-from tests.support.fault_evidence import build_evidence
 
 
 def build_evidence(fault: str, kind: str, *values: Any, **fields: Any) -> FaultEvidence:
     """Return a `FaultEvidence` that has the facts of its fault type, as in a run."""
     fields.setdefault("facts", find_facts(kind))
-    return build_evidence(fault, kind, *values, **fields)
+    return FaultEvidence(fault, kind, *values, **fields)

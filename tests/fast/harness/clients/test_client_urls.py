@@ -246,8 +246,8 @@ def test_data_stays_in_the_ledger_unless_its_creation_definitely_failed(error, i
 
 
 def test_a_slow_removal_is_not_cut_off_when_the_time_for_retries_ends(monkeypatch) -> None:
-    monkeypatch.setattr(client_urls, "REMOVE_S", 0)
-    monkeypatch.setattr(client_urls, "RETRY_S", 0.001)
+    monkeypatch.setattr(urls, "REMOVE_S", 0)
+    monkeypatch.setattr(urls, "RETRY_S", 0.001)
     removed = []
 
     async def remove(members) -> None:

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.support.fault_evidence import build_evidence
 from tests.support.made_runs import (
     MS,
     History,
@@ -32,7 +33,6 @@ PROGRAM = """
 import sys
 from pathlib import Path
 
-from tests.support.fault_evidence import build_evidence
 from splitbrain.archive.store import Run
 from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.terminal.report import print_verdict
