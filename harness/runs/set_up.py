@@ -62,7 +62,6 @@ class SetUp:
         system = self.test.system
         streams = self.environment.streams() if isinstance(self.environment, Traced) else Streams(self.test.plan.seed)
         clients = RunClients(self.test, cluster, streams, self.directory.run_id)
-        record_key_prefix(cluster, clients.key_prefix, has_own_client="client" in self.test.plan.options)
         script = self._build_fault_script(streams)
         servers = ServerWatch(system, cluster)
         election_pattern = system.events.get(ELECTED, "") if script.follows_system else ""
@@ -74,6 +73,7 @@ class SetUp:
             recorder.close()
             return None
 
+        record_key_prefix(cluster, clients.key_prefix, has_own_client="client" in self.test.plan.options)
         await system.find_clients().check(cluster, self.test.settings)
         why_no_clocks = await self._skip_unreachable_clocks()
         plan = self.test.plan
