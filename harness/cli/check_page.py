@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import msgspec
-
 from splitbrain.base.errors import HistoryError, UsageError
+from splitbrain.checkers.core.compose import check_all
+from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.checkers.core.verdict_facts import build_unknown_verdict
 from splitbrain.harness.cli.check_result import CheckResult, with_story
 from splitbrain.harness.cli.fresh_pages import make_directory
-from splitbrain.harness.judging.judge import judge
+from splitbrain.harness.health.statistics import Statistics
 from splitbrain.harness.judging.loading import load_history
 from splitbrain.harness.judging.options import CheckOptions
+from splitbrain.harness.judging.outcome import sum_up_history
 from splitbrain.harness.judging.whole_history import judge_by_options
 from splitbrain.harness.publishing.progress import show_progress
+from splitbrain.history.fault_effects import assess_faults
 
 
 def check_file(file: Path) -> CheckResult:
@@ -25,8 +28,9 @@ def check_file(file: Path) -> CheckResult:
         try:
             history, result = judge_by_options(history, options, budget)
         except (HistoryError, UsageError) as error:
-            result = judge(history, [], budget, title=file.name)
-            result = msgspec.structs.replace(result, outcome="inconclusive", headline="Not judged.", reason=str(error))
+            unchecked = build_unknown_verdict(CheckerInfo("consistency", role="measure"), str(error))
+            verdicts = [unchecked, *check_all(history, [Statistics()], budget)]
+            result = sum_up_history(history, verdicts, assess_faults(history), title=file.name, why_untested="")
         return with_story(history, result, budget, progress)
 
 

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from splitbrain.checkers.core.equal_times import judge_with_ties
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.judging.choosing import choose_checkers
+from splitbrain.harness.judging.equal_times import judge_with_ties
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.loading import load_history, read_within
 from splitbrain.harness.judging.open_model import judge_by_any_model

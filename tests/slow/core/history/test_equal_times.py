@@ -6,10 +6,10 @@ from itertools import chain, pairwise, permutations
 
 import pytest
 
-from splitbrain.checkers.core import equal_times
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.cli import main
+from splitbrain.harness.judging import equal_times
 from splitbrain.harness.judging.judge import judge
 from splitbrain.history import reader
 
@@ -91,6 +91,7 @@ def judge_logs(path, model, logs):
 
     history = reader.read_history(path, {"model": model})
     _, result = equal_times.judge_with_ties(history, judge_order, budget)
+    assert bool(result.findings) == (result.outcome == "violation")
     return result.outcome
 
 

@@ -15,7 +15,9 @@ from msgspec.structs import replace
 
 from splitbrain.base import registry
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.harness.judging.outcome import sum_up_history
 from splitbrain.history import History
+from splitbrain.history.fault_effects import assess_faults
 from splitbrain.history.ties import Ties
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import Verdict, withdraw_answer
@@ -53,7 +55,7 @@ def judge_with_ties(history: History, judge: Callable[[History], Result], budget
     is_proven = can_try_all
     for other in other_orders:
         if budget.spent():
-            return history, _withdraw(result)
+            return history, _decide_unproven(history, result)
         other_result = judge(other)
         if other_result.outcome == "valid":
             return other, other_result
@@ -61,27 +63,27 @@ def judge_with_ties(history: History, judge: Callable[[History], Result], budget
             is_proven = False
     if is_proven:
         return history, result
-    return history, _withdraw(result)
+    return history, _decide_unproven(history, result)
 
 
 def _has_stateless_processes(model: str) -> bool:
     return model in registry.names("models") and registry.load("models", model).has_stateless_processes
 
 
-def _withdraw(result: Result) -> Result:
-    """Turn a violation into an inconclusive result."""
+def _decide_unproven(history: History, result: Result) -> Result:
+    """Decide for all orders, given the result of one whose violation the others did not confirm."""
     if result.outcome != "violation":
         return result
-    reason = (
-        f"Operations end and begin at the same time. One order of them is wrong, but another may be right. {_ADVICE}"
-    )
-    verdicts = tuple(_withdraw_verdict(verdict) for verdict in result.verdicts)
-    headline = "The order of simultaneous events leaves the verdict open."
-    return replace(result, outcome="inconclusive", headline=headline, reason=reason, verdicts=verdicts)
+    verdicts = [_withdraw_verdict(verdict) for verdict in result.verdicts]
+    return sum_up_history(history, verdicts, assess_faults(history), title=result.title, why_untested="")
 
 
 def _withdraw_verdict(verdict: Verdict) -> Verdict:
     if verdict.answer != "invalid":
         return verdict
-    unknown = withdraw_answer(verdict, "another order of simultaneous events may be valid.")
+    unknown = withdraw_answer(
+        verdict, f"one order of simultaneous events is wrong, but another may be right. {_ADVICE}"
+    )
+    if verdict.role == "advisory":  # its doubts are ignored, but this one is a possible violation
+        unknown = replace(unknown, role="guarantee")
     return replace(unknown, summary=_ADVICE, anomalies=(), counts={}, certificate={}, parts=(), kinds=(), symptoms=())
