@@ -31,7 +31,7 @@ class CheckResult:
         result, story: The verdict, and what happened.
         run: The run directory, if it was judged as a whole.
         history: None if it is not in memory, or is in the run directory.
-        warning: A sentence for the user if a stored violation stands in spite of this check; otherwise "".
+        warning: A sentence for the user if a stored result stands, or this check shows less; otherwise "".
     """
 
     result: Result

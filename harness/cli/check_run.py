@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import BudgetError, HistoryError, UsageError
@@ -29,6 +29,11 @@ from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
     from splitbrain.interfaces.protocols import Progress
+
+_LESS_CONCLUSIVE: Final = "This check was less conclusive than an earlier one, so the stored violation stands."
+_NO_EXEMPTIONS: Final = (
+    "Telling bugs from expected anomalies needs the whole history, which does not fit into --memory."
+)
 
 
 def check_run(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
@@ -75,9 +80,9 @@ def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> Ch
     except BudgetError:
         if stored is None:
             raise
-        return _keep_violation(run, stored)
+        return _keep_stored(run, stored, _LESS_CONCLUSIVE)
     if stored is not None and not _may_replace(stored, result, budget):
-        return _keep_violation(run, stored)
+        return _keep_stored(run, stored, _LESS_CONCLUSIVE)
     progress("writing the reports")
     result, story = keep.write_result(run, result, budget.limit_s(REPORTS_END))
     records.update_record(run, plan, result, story)
@@ -85,11 +90,15 @@ def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> Ch
 
 
 def _check_long_run_as_planned(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
+    """Exemptions need the whole history, so this check cannot tell a bug from an anomaly that they cover."""
+    stored = _read_result(run)
+    if stored is not None and any(finding.promised is False for finding in stored.findings):
+        return _keep_stored(run, stored, f"{_NO_EXEMPTIONS} The run was not checked again: this is its stored result.")
     checked = _check_long_run(run, resolve_stored(run).checkers, options, progress)
-    stored = _read_violation(run)
-    if stored is not None and checked.result.outcome != "violation":
-        return _keep_violation(run, stored)
-    return checked
+    is_violation = checked.result.outcome == "violation"
+    if stored is not None and stored.outcome == "violation":
+        return checked if is_violation else _keep_stored(run, stored, _LESS_CONCLUSIVE)
+    return dataclasses.replace(checked, warning=_NO_EXEMPTIONS) if is_violation else checked
 
 
 def _check_long_run(run: Run, checkers: Sequence[Checker], options: CheckOptions, progress: Progress) -> CheckResult:
@@ -106,13 +115,17 @@ def _with_process_options(test: Test, options: CheckOptions) -> Test:
     return dataclasses.replace(test, checkers=checkers)
 
 
-def _read_violation(run: Run) -> Result | None:
-    """Return the stored result of a run, if that is a violation."""
+def _read_result(run: Run) -> Result | None:
     try:
-        stored = stories.read_result(run)
+        return stories.read_result(run)
     except UsageError:
         return None
-    return stored if stored.outcome == "violation" else None
+
+
+def _read_violation(run: Run) -> Result | None:
+    """Return the stored result of a run, if that is a violation."""
+    stored = _read_result(run)
+    return stored if stored is not None and stored.outcome == "violation" else None
 
 
 def _may_replace(stored: Result, result: Result, budget: Budget) -> bool:
@@ -124,7 +137,6 @@ def _may_replace(stored: Result, result: Result, budget: Budget) -> bool:
     return result.outcome == "violation" and broken <= decided and not budget.spent()
 
 
-def _keep_violation(run: Run, stored: Result) -> CheckResult:
-    warning = "This check was less conclusive than an earlier one, so the stored violation stands."
+def _keep_stored(run: Run, stored: Result, warning: str) -> CheckResult:
     story = records.read_story(run) or stories.build_story_without_history(stored)
     return CheckResult(result=stored, story=story, run=run, warning=warning)

@@ -162,8 +162,13 @@ def test_a_long_run_is_not_called_valid_and_keeps_its_verdict(tmp_path, capsys):
     assert (tmp_path / "latest" / "verdict.json").read_bytes() == stored
 
 
-def test_the_violation_of_a_long_run_is_found_again(tmp_path, capsys):
+def test_a_long_run_keeps_its_expected_anomalies_and_shows_them_again_without_a_verdict(tmp_path, capsys):
     assert make_run(capsys, tmp_path, "--replication", "async", "--read", "follower") == "violation"
+    verdict = tmp_path / "latest" / "verdict.json"
+    findings = json.loads(verdict.read_text())["findings"]
+    assert findings[0]["promised"] is False
+    assert check_json(capsys, tmp_path / "latest", *SMALL)["findings"] == findings
+    verdict.unlink()
     result = check_json(capsys, tmp_path / "latest", *SMALL)
     assert result["outcome"] == "violation"
     assert "judged in groups of keys" in result["verdicts"][-1]["summary"]
