@@ -25,7 +25,7 @@ from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.failure import FailingRun, locate_anomaly
 from splitbrain.plan import Plan
 from splitbrain.randomness.moments import format_memory
-from splitbrain.verdicts.anomalies import count_findings, list_anomalies
+from splitbrain.verdicts.anomalies import list_anomalies
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import Anomaly
 
@@ -43,8 +43,7 @@ def choose_anomalies(result: Result, name: str | None = None) -> WantedAnomalies
     if not anomalies or not result.findings:
         raise UsageError(f"Nothing to shrink: the run is {result.outcome}, and shows no anomaly.")
     if name is None:
-        findings = result.findings or count_findings(result.verdicts)  # older versions stored none
-        name = findings[0].kind.name
+        name = result.findings[0].kind.name
     wanted = frozenset((anomaly.guarantee, anomaly.name) for anomaly in anomalies if anomaly.name == name)
     if not wanted:
         names = {anomaly.name for anomaly in anomalies}

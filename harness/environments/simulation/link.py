@@ -199,8 +199,7 @@ def make_delay_sampler(delay: DelayDistribution | None, random: Random) -> Calla
 
     def draw_lognormal() -> int:
         normal = NORMAL.inv_cdf(max(draw(), 1e-12))  # inv_cdf rejects 0
-        # Not math.exp, which rounds differently and would change the runs of stored seeds.
-        extra_ns = int(span_ns / 2 * math.e ** (LOGNORMAL_SIGMA * normal))
+        extra_ns = int(span_ns / 2 * math.exp(LOGNORMAL_SIGMA * normal))
         return min_ns + min(DELAY_MAX_NS - 1, extra_ns)
 
     def draw_heavy_tail() -> int:
