@@ -31,9 +31,7 @@ if TYPE_CHECKING:
     from splitbrain.interfaces.protocols import Progress
 
 _LESS_CONCLUSIVE: Final = "This check was less conclusive than an earlier one, so the stored violation stands."
-_NO_EXEMPTIONS: Final = (
-    "Telling bugs from expected anomalies needs the whole history, which does not fit into --memory."
-)
+_NO_EXEMPTIONS: Final = "Telling bugs from expected anomalies needs the whole history, which exceeds --memory."
 
 
 def check_run(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:

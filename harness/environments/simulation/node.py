@@ -443,7 +443,7 @@ def _close_coroutine(coroutine: Any) -> None:
 
 
 def _draw_signed(random: Random, span: float) -> float:
-    """Draw a value between -span and span. Stored seeds depend on exactly this arithmetic."""
+    """Draw a value between -span and span. The seeds in tests and documents depend on this arithmetic."""
     steps = 1 << 30
     step = int(random.random() * steps)
     share = 2 * step / steps
