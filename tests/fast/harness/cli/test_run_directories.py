@@ -10,6 +10,7 @@ import pytest
 from splitbrain.archive.store import Run, create_run
 from splitbrain.base.errors import StoreError
 from splitbrain.harness.cli import cleanup, main
+from splitbrain.harness.cli.check_page import check_file
 from splitbrain.plan import Plan
 
 LOST = """{"splitbrain":1,"model":"cas-register","workload":"register"}
@@ -157,3 +158,11 @@ def test_a_run_of_another_format_does_not_hide_the_rest_of_its_store(run: Run, c
     assert "unsupported format 1" in first
     assert "violation" in second
     assert main(["runs", "index", "--store", str(store)]) == 0
+
+
+def test_a_history_that_no_checker_fits_is_shown_as_inconclusive(tmp_path: Path) -> None:
+    file = tmp_path / "history.jsonl"
+    file.write_text('{"process":0,"type":"invoke","f":"spin"}\n{"process":0,"type":"ok","f":"spin"}\n')
+    result = check_file(file).result
+    assert (result.outcome, result.counts.ok) == ("inconclusive", 1)
+    assert "--model" in result.reason

@@ -288,3 +288,8 @@ def test_a_monitor_brings_its_own_events_probes_and_requirements(tmp_path, monke
     result = run_service(Service(), tmp_path).result
     assert [gap.rule for gap in result.gaps if not gap.is_tolerated] == ["probe drained", "two_samples"]
     assert "Samples: 1." in result.reason
+
+
+def test_a_set_limit_is_waited_for_only_once(tmp_path):
+    finished = run_service(Service(failing(), DECLARED), tmp_path, after_s=0)
+    assert 19 < waited_s(finished) < 40

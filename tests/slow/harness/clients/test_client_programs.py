@@ -295,3 +295,10 @@ for op in map(json.loads, sys.stdin):
     assert main(["run", *NO_SERVER, "--client", client, *data, *load, "--store", str(tmp_path / "store")]) == 0
     assert (tmp_path / "deleted").exists()
     assert 100 < max(file.stat().st_size for file in tmp_path.glob("key-*")) <= len('""') + 3000
+
+
+def test_a_negative_limit_for_values_is_rejected(tmp_path: Path) -> None:
+    program = tmp_path / "client.py"
+    program.write_text(PROGRAM.replace('"operations":', '"value_bytes_max": -1, "operations":'))
+    with pytest.raises((PlanError, SetupError), match=r">= 1.*value_bytes_max"):
+        run(f"{sys.executable} -I -S {program}", lambda _: asyncio.sleep(0))

@@ -2,8 +2,11 @@
 
 import pytest
 
-from splitbrain.harness.campaigns.hunt.rounds import RoundFacts
+from splitbrain.harness.campaigns.cases import MistakeInPlanError
+from splitbrain.harness.campaigns.hunt.balancer import Balancer
+from splitbrain.harness.campaigns.hunt.rounds import Round, RoundFacts
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
+from splitbrain.harness.clients.programs import WrongClientError
 from splitbrain.harness.environments.docker import availability
 from splitbrain.harness.runs.promises import find_promised
 from splitbrain.harness.runs.resolve import resolve
@@ -94,3 +97,32 @@ def test_crashes_leave_rounds_for_cutting_the_leader_of_registers_again_and_agai
     episodes = [{fault.episode.partition("#")[0] for fault in plan.faults} for plan in plans]
     rounds = [plan for plan, names in zip(plans, episodes, strict=True) if plan.workload == "register" and names & cuts]
     assert len(rounds) >= 3
+
+
+@pytest.mark.parametrize(("other", "warns"), [("partition", True), ("kill", False)])
+def test_disk_errors_without_kills_get_a_warning(other, warns):
+    swarm = Swarm({"system": "etcd", "nemesis": (other, "disk-full"), "options": {"disk": "loop"}})
+    assert any("add kill to --nemesis" in sentence for sentence in swarm.describe_blind_spots()) == warns
+
+
+def test_the_episode_that_a_round_cut_short_gets_its_turn_back(monkeypatch):
+    given_back = []
+    monkeypatch.setattr(Balancer, "give_back", lambda _, name: given_back.append(name))
+    swarm = Swarm({"system": "etcd", "nemesis": ("partition", "kill")})
+    plan, draw = swarm.draw(1, 20.0)
+    swarm.learn(plan, draw, RoundFacts(happened=frozenset(draw.faults), unfinished=draw.faults[-1]), is_decided=True)
+    assert given_back == [draw.faults[-1]]
+
+
+def test_a_wrong_client_ends_a_hunt_only_until_a_round_was_served():
+    class Context:
+        def execute(self, *_, **__):
+            raise MistakeInPlanError("wrong response") from WrongClientError("wrong response")
+
+    swarm = Swarm({"nemesis": ("kill",), "options": {"server": "true {data}", "client": "true"}})
+    plan, draw = swarm.draw(1, 20.0)
+    with pytest.raises(MistakeInPlanError):
+        Round(plan=plan, draw=draw, may_be_unsupported=True).make(Context())
+    swarm.learn(plan, draw, RoundFacts(operations=1, has_served=True), is_decided=True)
+    plan, draw = swarm.draw(2, 20.0)
+    assert Round(plan=plan, draw=draw, may_be_unsupported=True).make(Context()).outcome == "untested"

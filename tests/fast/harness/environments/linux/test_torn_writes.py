@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+
+from splitbrain.harness.environments.linux import volume
 from splitbrain.harness.environments.linux.torn_writes import PAGE_BYTES, SECTOR_BYTES, choose_kept_pieces
 from splitbrain.randomness.streams import Random
 
@@ -45,3 +48,14 @@ def test_a_long_append_may_lack_whole_pages_but_never_touches_what_was_synced() 
             assert page in (written[start : start + len(page)], bytes(PAGE_BYTES))
             holes += page == bytes(PAGE_BYTES)
     assert holes > 0
+
+
+def test_only_the_newest_files_of_a_volume_are_read_for_tearing(tmp_path, monkeypatch):
+    monkeypatch.setattr(volume, "_identify", lambda _: (0, b""))  # it needs ext4
+    data = tmp_path / "n1" / volume.DATA
+    data.mkdir(parents=True)
+    names = [str(number) for number in range(volume.COMPARED_FILES_MAX + 5)]
+    for name in names:
+        (data / name).write_text("x")
+        os.utime(data / name, (0, int(name)))
+    assert set(volume.Volume("n1", tmp_path)._read_files()) == set(names[5:])
