@@ -122,7 +122,7 @@ def test_a_wrong_client_ends_a_hunt_only_until_a_round_was_served():
     swarm = Swarm({"nemesis": ("kill",), "options": {"server": "true {data}", "client": "true"}})
     plan, draw = swarm.draw(1, 20.0)
     with pytest.raises(MistakeInPlanError):
-        Round(plan=plan, draw=draw, may_be_unsupported=True).make(Context())
+        Round(name="round", plan=plan, draw=draw, may_be_unsupported=True).make(Context())
     swarm.learn(plan, draw, RoundFacts(operations=1, has_served=True), is_decided=True)
     plan, draw = swarm.draw(2, 20.0)
-    assert Round(plan=plan, draw=draw, may_be_unsupported=True).make(Context()).outcome == "untested"
+    assert Round(name="round", plan=plan, draw=draw, may_be_unsupported=True).make(Context()).outcome == "untested"
