@@ -4,7 +4,7 @@ import json
 import shutil
 from pathlib import Path
 
-from splitbrain.archive.store import Run
+from splitbrain.archive.store import FORMAT, FORMAT_FILE, Run
 from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve_stored
@@ -23,6 +23,7 @@ def read_table() -> dict[str, list[str]]:
 def copy_recording(name: str, directory: Path) -> Run:
     """Copy a recording. Each node whose log it leaves out gets a harmless one."""
     run = Run(shutil.copytree(RECORDINGS / name, directory, dirs_exist_ok=True))
+    (run.path / FORMAT_FILE).write_text(str(FORMAT))
     for node in run.plan().node_names():
         logs = run.path / "nodes" / node
         if not logs.exists():
