@@ -5,8 +5,9 @@ A command that needs more of a run than its outcome subclasses `Case`, and retur
 
 from __future__ import annotations
 
+import shutil
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -102,6 +103,10 @@ class Case(Generic[Facts]):
         finished = context.execute(resolve(self.plan, base_image=self.base_image))
         return context.conclude(finished, is_worth_keeping=True)
 
+    def find_plan(self, result: CaseResult[Facts]) -> Plan:
+        """Return the plan of the run that a result brings. A worker is not trusted to send it."""
+        return self.plan
+
     def complete_record(self, record: Record) -> Record:
         """Add what only the case knows to the record of its run."""
         return record
@@ -132,7 +137,7 @@ class WorkerContext:
         """
         if self.cut_off_by:
             return judge_remains(test, self.run, Failure("infrastructure", self.cut_off_by), [self.watchdog])
-        self.run.log("run", repeat=repeat_command(test.plan), versions=find_versions(test.plan.system))
+        _log_start(self.run, test.plan)
         record: Detail = "messages"
         processor_limit_s = None
         if is_search:
@@ -164,13 +169,27 @@ class WorkerContext:
             limit = _search_limit_s(finished.plan)
             return execute(finished.test, Path(folder), [self.watchdog], record=record, processor_limit_s=limit)
 
-    def execute_aside(self, test: Test) -> FinishedRun:
-        """Make another run of a search, which is not kept. Return it even if it was interrupted."""
+    def execute_aside(
+        self, test: Test, *, replaces_run: Callable[[FinishedRun], bool] = lambda _finished: False
+    ) -> FinishedRun:
+        """Make another run of a search. Return it even if it was interrupted.
+
+        Args:
+            replaces_run: Says whether its files take the place of those in `run`. Otherwise they are removed.
+        """
         with tempfile.TemporaryDirectory(prefix=f"{self.run.run_id}-", dir=self.run.path) as folder:
+            aside = Run(Path(folder))
+            _log_start(aside, test.plan)
+            limit_s = _search_limit_s(test.plan)
             try:
-                return execute(test, Path(folder), [self.watchdog], ends_at_exit=True)
+                finished = execute(test, aside.path, [self.watchdog], processor_limit_s=limit_s, ends_at_exit=True)
             except RunInterrupted as interruption:
                 return interruption.finished
+            if not replaces_run(finished):
+                return finished
+            aside.write("plan.json", test.plan.to_json())
+            _replace_siblings(aside.path)
+            return replace(finished, run=self.run)
 
     def conclude(
         self, finished: FinishedRun, facts: Facts | None = None, *, is_worth_keeping: bool
@@ -197,6 +216,21 @@ class WorkerContext:
             is_worth_keeping=is_worth_keeping,
             store_failure=store_failure,
         )
+
+
+def _log_start(run: Run, plan: Plan) -> None:
+    run.log("run", repeat=repeat_command(plan), versions=find_versions(plan.system))
+
+
+def _replace_siblings(directory: Path) -> None:
+    """Remove everything beside a directory, and move its content up."""
+    for path in set(directory.parent.iterdir()) - {directory}:
+        if path.is_dir():
+            shutil.rmtree(path)
+        else:
+            path.unlink()
+    for path in list(directory.iterdir()):
+        path.rename(directory.parent / path.name)
 
 
 def _search_limit_s(plan: Plan) -> float:

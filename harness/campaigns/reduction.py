@@ -131,6 +131,10 @@ def reduce_finding(
         return _annotate(run, ExperimentResults(sentences=(f"It was not reduced. {error}",)))
     with suppress(StoreError):  # the finding may be in somebody else's folder
         _annotate(run, ExperimentResults(sentences=reduced.story.tried))
+    if recovery := read_experiments(run).recovery:  # it explains the limit in the reduced plan
+        tried = msgspec.structs.replace(read_experiments(reduced.run), recovery=recovery)
+        reduced.run.write(EXPERIMENTS_FILE, msgspec.json.encode(tried))
+        return replace(reduced, story=write_reports(reduced.run, reduced.result))
     return reduced
 
 
@@ -156,7 +160,7 @@ def _build_tried(sentences: tuple[str, ...], faults: Sequence[str]) -> Experimen
 
 def _annotate(run: Run, tried: ExperimentResults) -> ReducedFinding:
     """Store what was tried with a run, and write its reports again."""
-    tried = msgspec.structs.replace(tried, instruments=read_experiments(run).instruments)
+    tried = msgspec.structs.replace(read_experiments(run), sentences=tried.sentences, faults=tried.faults)
     run.write(EXPERIMENTS_FILE, msgspec.json.encode(tried))
     result = read_result(run)
     return ReducedFinding(run=run, result=result, story=write_reports(run, result))
@@ -291,8 +295,7 @@ def _store_best_trial(trials: _TrialCampaign, store: Path) -> ReducedFinding:
         original_ids = [fault.window.id for fault in best.faults]
         _annotate(trials.finding, _build_tried(sentences, original_ids))
     reduced_run = _copy_run(trials.failing[best], store)
-    instruments = read_experiments(trials.finding).instruments
-    reduced_run.write(EXPERIMENTS_FILE, msgspec.json.encode(ExperimentResults(instruments=instruments)))
+    reduced_run.write(EXPERIMENTS_FILE, msgspec.json.encode(read_experiments(trials.finding)))
     reduced_ids = [fault.fault for fault in reduced_run.result().faults]
     return _annotate(reduced_run, _build_tried(sentences, reduced_ids))
 

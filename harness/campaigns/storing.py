@@ -45,17 +45,18 @@ def store_run(store: Path, case: Case[Any], result: CaseResult[Any]) -> Run:
     Raises:
         StoreError: It cannot be written.
     """
+    plan = case.find_plan(result)
     try:
-        run = result.run or _unpack(store, case.plan, result)
+        run = result.run or _unpack(store, plan, result)
     except StoreError as error:
         if result.outcome != "violation":
             raise
         shutdown.exit_code = 1  # a full disk must not hide it
-        raise StoreError(f"Found a violation, but cannot store it: {repeat_command(case.plan)}. {error}") from error
+        raise StoreError(f"Found a violation, but cannot store it: {repeat_command(plan)}. {error}") from error
     if not run.first_log_entry():  # the index takes the run's time from there
         run.log("run")
     if result.outcome in FAILED and records.read_story(run) is None:
-        failure = build_failed_result(case.plan, result.outcome, result.reason, repeat_command(case.plan))
+        failure = build_failed_result(plan, result.outcome, result.reason, repeat_command(plan))
         write_result(run, msgspec.structs.replace(failure, headline="The run did not reach a verdict."))
     return run
 

@@ -21,8 +21,10 @@ from splitbrain.harness.runs.deadlines import DEADLINES_S
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.probes import SILENCE_S
 from splitbrain.harness.runs.processor_limit import estimate_cost_s
-from splitbrain.harness.runs.resolve import enter_namespace, find_system
+from splitbrain.harness.runs.resolve import enter_namespace
 from splitbrain.history.op import Op
+from splitbrain.interfaces.environment_kind import Environment
+from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Plan
 
 IDLE_S: Final = 300.0
@@ -43,7 +45,7 @@ class HardLimit:
     seconds: float
 
 
-def compute_hard_limit(case: Case[Any], phase: str) -> HardLimit:
+def compute_hard_limit(case: Case[Any], lifecycle: Lifecycle, phase: str) -> HardLimit:
     """Return a limit well beyond the phase's own deadline, so that only code that hangs can exceed it."""
     plan = case.plan
     if phase == "judge":
@@ -51,22 +53,21 @@ def compute_hard_limit(case: Case[Any], phase: str) -> HardLimit:
     elif phase == "report":
         seconds = SLOW_PHASE_S
     elif case.is_simulated:
-        return HardLimit(phase, STUCK_S + estimate_cost_s(plan))
+        wait_s = lifecycle.recovery.seconds if lifecycle.recovery.kind == "set" else 0.0
+        return HardLimit(phase, STUCK_S + estimate_cost_s(plan, wait_s))
     elif phase == "main":
         seconds = 2 * plan.time_limit_s + plan.op_timeout_s + SLOW_PHASE_S / 2
     elif phase == "quiet":
-        lifecycle = find_system(plan.system).lifecycle.with_options(plan.options)
         seconds = plan.quiet_s + SILENCE_S + plan.op_timeout_s + limit_final_audit_s(lifecycle, plan.nodes)
     elif phase == "confirm":
-        seconds = SLOW_PHASE_S + find_system(plan.system).lifecycle.with_options(plan.options).grace_s
+        seconds = SLOW_PHASE_S + lifecycle.grace_s
     else:
         seconds = DEADLINES_S.get(phase, SLOW_PHASE_S)
-    return HardLimit(phase, seconds + _sum_up_limits_s(plan) + GRACE_S)
+    return HardLimit(phase, seconds + _sum_up_limits_s(plan, lifecycle) + GRACE_S)
 
 
-def _sum_up_limits_s(plan: Plan) -> float:
+def _sum_up_limits_s(plan: Plan, lifecycle: Lifecycle) -> float:
     """Return how long the limits of a server's life may prolong any one phase. An upgrade stops every node."""
-    lifecycle = find_system(plan.system).lifecycle.with_options(plan.options)
     limits = [lifecycle.start, lifecycle.recovery, *[lifecycle.stop] * plan.nodes]
     return sum(limit.seconds for limit in limits if limit.kind == "set")
 
@@ -79,11 +80,16 @@ class _Watchdog(Observer):
         self._connection = connection
         self._phase = ""
         self._sent_ns = 0
+        self._lifecycle = Lifecycle()
+
+    def on_start(self, environment: Environment) -> None:
+        assert environment.system is not None
+        self._lifecycle = environment.system.lifecycle  # a rerun may have longer limits than the case's plan
 
     def on_phase(self, name: str) -> None:
         self._phase = name
         self._sent_ns = clock.monotonic_ns()
-        self._connection.send(compute_hard_limit(self._case, name))
+        self._connection.send(compute_hard_limit(self._case, self._lifecycle, name))
 
     def on_event(self, _op: Op) -> None:
         # A run that still records events is slow, not hung. Events are frequent, so most of them send nothing.

@@ -174,6 +174,9 @@ def _reduce_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespac
     usual_jobs = hunt.choose_jobs(args.executor)
     jobs = args.jobs or (usual_jobs.least if usual_jobs else None)
     for number in list(hunt.plans)[:REDUCED_MAX]:
+        if number in hunt.slow_rounds:
+            sys.stderr.write(f"Round {number} is not reduced: each failing run would wait for its recovery limit.\n")
+            continue
         first = next(finding for finding in findings if finding.round == number)
         sys.stderr.write(f"Repeating and reducing round {number}.\nCtrl-C keeps the finding; --no-shrink skips this.\n")
         try:

@@ -29,8 +29,6 @@ from dataclasses import dataclass
 from types import FrameType
 from typing import Final
 
-from msgspec.structs import replace
-
 from splitbrain.base import clock, output
 from splitbrain.plan import Plan
 from splitbrain.workloads.convergence import find_patience_s
@@ -48,13 +46,13 @@ error_output = 2
 """The file descriptor to which a stuck process explains its exit. Pytest captures stderr, so our plug-in changes it."""
 
 
-def estimate_cost_s(plan: Plan) -> float:
-    """Estimate the processor seconds of a run. The estimate depends only on the plan, not on the machine."""
+def estimate_cost_s(plan: Plan, wait_s: float = 0.0) -> float:
+    """Estimate the processor seconds of a run that waits `wait_s` for its cluster. It is the same on every machine."""
     if plan.operations is None:
         operations = plan.rate * plan.time_limit_s
     else:
         operations = len(plan.operations)
-    virtual_s = plan.time_limit_s + plan.quiet_s
+    virtual_s = plan.time_limit_s + plan.quiet_s + wait_s
     # A fixed cost, a cost per operation, and a cost per node and virtual second.
     return 0.012 + 0.0004 * operations + 0.012 * plan.nodes * virtual_s
 
@@ -66,8 +64,8 @@ def choose_limit_s(plan: Plan, slowness: float = DEFAULT_SLOWNESS) -> float:
         slowness: The processor time of a run on this machine, as a multiple of `estimate_cost_s`. A caller that has
             measured it gets a tighter limit.
     """
-    longest = replace(plan, quiet_s=plan.quiet_s + find_patience_s(plan))  # final reads may be repeated
-    return max(SHORTEST_LIMIT_S, SAFETY_FACTOR * slowness * estimate_cost_s(longest))
+    wait_s = float(plan.options.get("recovery_limit") or find_patience_s(plan))  # final reads may be repeated
+    return max(SHORTEST_LIMIT_S, SAFETY_FACTOR * slowness * estimate_cost_s(plan, wait_s))
 
 
 @dataclass

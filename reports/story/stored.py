@@ -40,11 +40,13 @@ class ExperimentResults(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         sentences: What the experiments showed.
         faults: The ids of the faults that were enough to repeat the failure; None if it was not repeated.
+        recovery: How a hunt tried to confirm that the cluster does not recover.
         instruments: Whether it repeats without the tracer or the library that ran in its servers, in words.
     """
 
     sentences: tuple[str, ...] = ()
     faults: tuple[str, ...] | None = None
+    recovery: tuple[str, ...] = ()
     instruments: str = ""
 
 
@@ -105,7 +107,7 @@ def read_run_contents(
     sources = StorySources(
         history=history,
         events=events,
-        tried=(*experiments.sentences, instruments) if instruments else experiments.sentences,
+        tried=tuple(filter(None, (*experiments.recovery, *experiments.sentences, instruments))),
         needed_faults=experiments.faults,
         slow_stops=() if servers is None else servers.find_overruns("stop"),
     )

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Mapping, Sequence
 from importlib import import_module
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any
+from typing import Any, Self
 
 from splitbrain.base.errors import SetupError
 from splitbrain.harness.products import LARGE_VALUE, Lifecycle, Members, Node, Recipe, Start, Status, System
@@ -130,6 +130,9 @@ class LeaderFollower(System):
     events = EVENTS
     applies_in_order = True
     only_leader_answers = True  # unless followers serve reads
+
+    def with_lifecycle(self, options: Mapping[str, Any]) -> Self:
+        return super().with_lifecycle({**options, "elects": False} if options.get("election") == "none" else options)
 
     def recipe(self) -> Recipe:
         """Python and the server's files; there is no official image."""

@@ -33,6 +33,7 @@ from splitbrain.harness.campaigns.headroom import JobRange
 from splitbrain.harness.campaigns.hunt import time_use
 from splitbrain.harness.campaigns.hunt.faults import NO_FAULTS
 from splitbrain.harness.campaigns.hunt.instruments import TRACER
+from splitbrain.harness.campaigns.hunt.liveness import choose_recovery_limit_s
 from splitbrain.harness.campaigns.hunt.record import make_hunt_record
 from splitbrain.harness.campaigns.hunt.rounds import (
     Draw,
@@ -125,6 +126,7 @@ class Hunt(Campaign):
         swarm: Draws the rounds.
         findings: By their identity, in the order in which they were found.
         plans: The plan of each round with a new finding, by its number. Unlike a stored plan, it has its passwords.
+        slow_rounds: Those of them whose plan takes minutes to fail, because of a recovery limit that the hunt chose.
         report: The result, after the campaign.
     """
 
@@ -153,6 +155,7 @@ class Hunt(Campaign):
         self.swarm = Swarm(fields, base_image)
         self.findings: dict[str, HuntFinding] = {}
         self.plans: dict[int, Plan] = {}
+        self.slow_rounds: set[int] = set()
         self._options = options
         self._on_round = on_round
         self._is_simulated = self.swarm.test.environment.is_simulated
@@ -173,7 +176,7 @@ class Hunt(Campaign):
         self._last_drawn = 0  # of the last round that was drawn, by this shard or for another
         self._begun = 0
         self._began_s: dict[int, float] = {}  # by the number of each round that is under way
-        self._traced_due_s: dict[int, float] = {}  # when each of those with traced servers should have ended
+        self._due: dict[int, tuple[float, Plan]] = {}  # when each real one should have ended, and its plan
         self._overhead_s = OVERHEAD_GUESS_S
         self._unlearned: deque[tuple[Round, CaseResult[RoundFacts]]] = deque()
         self._learned = 0
@@ -221,8 +224,8 @@ class Hunt(Campaign):
         is_repeated = self._is_simulated and self._begun % TWICE_EVERY == 1
         self._begun += 1
         self._began_s[number] = self._elapsed_s()
-        if plan.traces_files and not self._is_simulated:
-            self._traced_due_s[number] = self._elapsed_s() + length_s + self._overhead_s
+        if not self._is_simulated:
+            self._due[number] = (self._elapsed_s() + length_s + self._overhead_s, plan)
         return Round(
             name="the hunt",
             plan=plan,
@@ -288,9 +291,8 @@ class Hunt(Campaign):
         hunting = "hunting"
         if self._limit_s < math.inf:
             hunting += f" for {self._limit_s:g} s"
-        overdue = [number for number, due_s in self._traced_due_s.items() if self._elapsed_s() > due_s]
-        if overdue and len(overdue) == len(self._began_s):
-            return f"round {overdue[0]} goes on; if it has a finding, it runs again without {TRACER}"
+        if delay := self._explain_delay():
+            return delay
         if self._elapsed_s() > self._limit_s:
             return f"the time is up; finishing {format_count(len(self._began_s), 'round')}"
         if not total.runs:
@@ -309,6 +311,23 @@ class Hunt(Campaign):
             f" {format_count(self._operations, 'operation')}, {format_count(self._faults, 'fault')}"
         )
 
+    def _explain_delay(self) -> str:
+        """If all running rounds are overdue, say what the oldest may be doing. Its worker reports only at the end."""
+        now_s = self._elapsed_s()
+        if not self._due or any(now_s <= due_s for due_s, _ in self._due.values()):
+            return ""
+        number = min(self._due)
+        due_s, plan = self._due[number]
+        test = self.swarm.test
+        lifecycle = test.system.lifecycle
+        may_rerun = lifecycle.recovery.kind != "set" and lifecycle.elects and not test.environment.attaches
+        if may_rerun and now_s > due_s + lifecycle.grace_s:
+            limit_s = choose_recovery_limit_s(lifecycle)
+            return f"round {number} goes on; if its cluster does not recover, a rerun waits {limit_s:g} s"
+        if plan.traces_files:
+            return f"round {number} goes on; if it has a finding, it runs again without {TRACER}"
+        return ""
+
     # ── results ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def wants_run(self, _case: Round, result: CaseResult[RoundFacts]) -> bool:
@@ -321,7 +340,7 @@ class Hunt(Campaign):
         facts = result.facts or RoundFacts()
         seconds = self._elapsed_s()
         began_s = self._began_s.pop(case.number)
-        self._traced_due_s.pop(case.number, None)
+        self._due.pop(case.number, None)
         if result.outcome == "valid":
             self._update_overhead(seconds - began_s - case.plan.time_limit_s)
         if facts.time_use:
@@ -455,9 +474,12 @@ class Hunt(Campaign):
                 means=self._narrow_draw(case.draw, facts).describe(),
                 run=str(result.run.path),
                 plan=str(result.run.file("plan.json")),
+                tried=story.tried if story is not None and facts.recovery_limit_s else (),
             )
             self.findings[broken.identity] = finding
-            self.plans[case.number] = case.plan
+            self.plans[case.number] = case.find_plan(result)
+            if facts.recovery_limit_s and not case.is_simulated:
+                self.slow_rounds.add(case.number)
             new_findings.append(finding)
         return new_findings
 

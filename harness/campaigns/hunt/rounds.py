@@ -12,29 +12,37 @@ from splitbrain.archive.record import DECIDED
 from splitbrain.base.words import join_words
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError, WorkerContext
 from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck, check_instruments
+from splitbrain.harness.campaigns.hunt.liveness import (
+    Confirmation,
+    confirm_failure_to_recover,
+    find_recovery_gap,
+    with_recovery_limit,
+)
 from splitbrain.harness.campaigns.hunt.novelty import find_signs
 from splitbrain.harness.campaigns.hunt.states import find_states
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
 from splitbrain.harness.clients.programs import WrongClientError
 from splitbrain.harness.environments.simulation.compare import compare
-from splitbrain.harness.health.exemptions import may_stay_down
+from splitbrain.harness.health.log_pattern import LOG_PATTERN
+from splitbrain.harness.health.recovery import NO_RECOVERY, NOT_BACK
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.history.exit_reasons import make_signature
 from splitbrain.history.faults import FaultWindow, fault_windows
-from splitbrain.history.op import FINAL_READS, INTERRUPTED, Op
+from splitbrain.history.op import INTERRUPTED, Op
 from splitbrain.history.profile import Profile, learn_profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import FileOperation, PlannedFault
 from splitbrain.reports.story.stored import EXPERIMENTS_FILE, ExperimentResults
 from splitbrain.verdicts.hunt import NOT_PROMISED, NOT_RECOVERED, Column
-from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.result import Gap, Result
 from splitbrain.verdicts.verdict import FAILED, Anomaly, name_finding
 
 PROBLEMS_MAX: Final = 10
 """For how many different reasons a hunt keeps a round that proves nothing. A cluster that did not recover is kept
 even beyond that."""
+SINGLE_NODE: Final = "on a single node"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -98,7 +106,7 @@ class BrokenPromise:
     @property
     def cause(self) -> str:
         """What tells it apart from other findings with the same symptom."""
-        return self.signature or ("on a single node" if self.is_of_single_node else "")
+        return self.signature or (SINGLE_NODE if self.is_of_single_node else "")
 
 
 @dataclass(frozen=True)
@@ -145,6 +153,7 @@ class RoundFacts:
         was_false_alarm: Whether it ended early at a violation that the checkers did not confirm.
         problem: The rule by which its run proves nothing, if there is one.
         blames_tracer: Whether the servers failed only because they were traced.
+        recovery_limit_s: The limit of the rerun that has replaced its run (`liveness.py`); 0 if none has.
         difference: How the repetition of a simulated round differed; "" if it didn't, or if there was none.
         time_use: The seconds of each part of its run (`time_use.py`); empty in the simulation.
     """
@@ -166,6 +175,7 @@ class RoundFacts:
     was_false_alarm: bool = False
     problem: Problem | None = None
     blames_tracer: bool = False
+    recovery_limit_s: float = 0.0
     difference: str = ""
     time_use: Mapping[str, float] = field(default_factory=dict)
 
@@ -209,18 +219,25 @@ class Round(Case[RoundFacts]):
             facts = RoundFacts(refuses_size=True)
             return context.conclude(context.reject(finished, reason), facts, is_worth_keeping=True)
 
+        confirmation = Confirmation()
+        if self._needs_confirmation(finished):
+            stopwatch.on_phase("repeating findings")
+            confirmation = confirm_failure_to_recover(finished, context)
+            finished = confirmation.rerun or finished
+
         new_anomalies = {
             name_finding(broken.anomaly, broken.signature)
             for broken in self._find_broken(finished)
             if broken.identity not in self.known
         }
         check = InstrumentCheck()
-        if new_anomalies:
+        if new_anomalies and not confirmation.is_interrupted:
             stopwatch.on_phase("repeating findings")
             check = check_instruments(finished, new_anomalies, context)
         time_use = {} if self.is_simulated else stopwatch.stop()
-        if check.sentence:
-            context.run.write(EXPERIMENTS_FILE, msgspec.json.encode(ExperimentResults(instruments=check.sentence)))
+        if check.sentence or confirmation.sentences:
+            experiments = ExperimentResults(recovery=confirmation.sentences, instruments=check.sentence)
+            context.run.write(EXPERIMENTS_FILE, msgspec.json.encode(experiments))
         if check.blames_tracer:
             finished = context.reject(finished, check.sentence)
 
@@ -232,7 +249,7 @@ class Round(Case[RoundFacts]):
         difference = ""
         if self.twice and outcome not in FAILED:
             difference = _describe_difference(finished, context)
-        why_not_recovered = _explain_failed_recovery(finished, events)
+        recovery_gap = find_recovery_gap(finished)
         facts = RoundFacts(
             broken=self._find_broken(finished),
             happened=frozenset(effective_faults),
@@ -248,14 +265,18 @@ class Round(Case[RoundFacts]):
             file_operations=finished.file_operations,
             supported=test.system.find_operations(),
             was_false_alarm=was_stopped and finished.result.outcome != "violation",
-            problem=_find_problem(finished.result, has_recovered=not why_not_recovered),
+            problem=_find_problem(finished.result, recovery_gap),
             blames_tracer=check.blames_tracer,
+            recovery_limit_s=confirmation.limit_s,
             difference=difference,
             time_use=time_use,
         )
 
         has_new_anomaly = any(broken.identity not in self.known for broken in facts.broken)
-        reason = why_not_recovered or rest.reason
+        reason = rest.reason
+        if recovery_gap is not None:
+            sentences = (recovery_gap.detail, *confirmation.sentences, finished.result.truncated, recovery_gap.advice)
+            reason = " ".join(filter(None, sentences))
         problem = Problem.of(outcome, reason, facts)
         has_new_problem = problem is not None and problem.is_new(self.problems) and not finished.result.interrupted
         is_worth_keeping = has_new_anomaly or has_new_problem or outcome in FAILED
@@ -267,42 +288,41 @@ class Round(Case[RoundFacts]):
             return replace(result, outcome="harness", reason=reason, is_decided=False, is_surprising=False)
         return replace(result, outcome=outcome, reason=reason, is_decided=problem is None, is_surprising=False)
 
+    def find_plan(self, result: CaseResult[RoundFacts]) -> Plan:
+        if result.facts is None or not result.facts.recovery_limit_s:
+            return self.plan
+        return with_recovery_limit(self.plan, result.facts.recovery_limit_s)
+
+    def _needs_confirmation(self, finished: FinishedRun) -> bool:
+        """A rerun may lose the findings of this run, so it may have none but log lines."""
+        cause = SINGLE_NODE if self._is_of_single_node else ""
+        is_known = any(name_finding(kind.name, cause) in self.known for kind in (NO_RECOVERY, NOT_BACK))
+        if is_known or find_recovery_gap(finished) is None:
+            return False
+        return all(broken.guarantee == LOG_PATTERN for broken in self._find_broken(finished))
+
+    @property
+    def _is_of_single_node(self) -> bool:
+        return self.draw.has_other_size and self.plan.nodes == 1 and not self.is_simulated
+
     def _find_broken(self, finished: FinishedRun) -> tuple[BrokenPromise, ...]:
-        is_of_single_node = self.draw.has_other_size and self.plan.nodes == 1 and not self.is_simulated
-        return tuple(replace(broken, is_of_single_node=is_of_single_node) for broken in _find_broken_promises(finished))
+        promises = _find_broken_promises(finished)
+        return tuple(replace(broken, is_of_single_node=self._is_of_single_node) for broken in promises)
 
 
-def _find_problem(result: Result, *, has_recovered: bool) -> Problem | None:
+def _find_problem(result: Result, recovery_gap: Gap | None) -> Problem | None:
     """Say by which rule a run proves nothing; None if it is decided, or if only its reason says why not."""
     outcome = result.for_campaigns.outcome
     if outcome == "violation" or result.failure is not None:
         return None
-    gaps = [(claim.name, gap.rule) for claim in result.claims for gap in claim.gaps if not gap.is_tolerated]
-    if not has_recovered:
-        return Problem(NOT_RECOVERED, next((rule for claim, rule in gaps if claim == "recovery"), ""))
+    if recovery_gap is not None:
+        return Problem(NOT_RECOVERED, recovery_gap.rule)
     if unclear := [finding.kind.name for finding in result.findings if finding.is_unclear]:
         return Problem(NOT_PROMISED, unclear[0])
-    rules = [rule for _, rule in gaps] or [
+    rules = [gap.rule for gap in result.gaps if not gap.is_tolerated] or [
         verdict.checker for verdict in result.verdicts if verdict.answer == "unknown"
     ]
     return Problem(outcome, rules[0]) if rules and outcome != "valid" else None
-
-
-def _explain_failed_recovery(finished: FinishedRun, events: Sequence[Op]) -> str:
-    """Say what shows that the cluster did not recover, and what to do; "" if it did, or never got the time."""
-    result = finished.result
-    if result.interrupted or result.outcome in FAILED or all(op.f != FINAL_READS for op in events):
-        return ""
-    servers = finished.servers
-    exits = () if servers is None else servers.exits or ()
-    faults = fault_windows(events)
-    if any(may_stay_down(node, faults, exits) for node in finished.plan.node_names()):
-        return ""  # a cluster need not recover without a server that was right to stop
-    for claim in result.claims:
-        for gap in claim.gaps:
-            if claim.name == "recovery" and not gap.is_tolerated:
-                return " ".join(filter(None, (gap.detail, result.truncated, gap.advice)))
-    return ""
 
 
 def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:

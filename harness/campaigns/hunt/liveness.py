@@ -1,0 +1,210 @@
+"""Confirms a failure to recover. Without a declared limit, one run cannot tell a hang from a slow server.
+
+    a probe timed out ──▶ a control without faults serves ──▶ a rerun with a long --recovery-limit times out again
+
+That rerun replaces the round's run. It has exceeded a declared limit, so it is a liveness violation for `check` and
+`replay` too. Any other rerun is discarded, with the anomalies that only its limit has made.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from splitbrain.base.errors import SplitbrainError
+from splitbrain.base.words import format_count
+from splitbrain.harness.campaigns.cases import WorkerContext
+from splitbrain.harness.health.log_pattern import LOG_PATTERN
+from splitbrain.harness.health.recorded_run import RecordedRun
+from splitbrain.harness.health.recovery import LIVENESS, list_timed_out
+from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.promises import may_kill_all, promises_of
+from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.history.faults import FaultWindow
+from splitbrain.history.servers import ProbeResult
+from splitbrain.interfaces.lifecycle import LIMIT_S_MAX, Lifecycle
+from splitbrain.plan import Plan
+from splitbrain.verdicts.result import Gap
+
+LIMIT_FACTOR: Final = 3
+LIMIT_CAP_S: Final = 900.0
+WAITED_FACTOR: Final = 1.5
+REAL_RERUNS_MAX: Final = 3
+"""A real run does not reproduce exactly. A rerun that recovers at once costs no more than a round."""
+
+OBSTACLES: Final[Mapping[str, Callable[[Test, RecordedRun], bool]]] = {
+    "the hunt cannot start this cluster afresh": lambda test, _run: test.environment.attaches,
+    "it had no fault to recover from": lambda _test, run: not run.faults,
+    "a system without automatic failover may need an operator": lambda test, _run: not test.system.lifecycle.elects,
+    "a damaged node may need an operator": lambda _test, run: bool(run.may_stay_down),
+    "this system needs an operator if it loses its majority": lambda test, run: (
+        not test.system.lifecycle.may_lose_majority and _have_hit_half(run.faults, run.plan)
+    ),
+    "a cluster without durable state may need an operator after half its nodes crashed": lambda test, run: (
+        not may_kill_all(test) and _have_hit_half((fault for fault in run.faults if fault.facts.crashes), run.plan)
+    ),
+    "this configuration may lose data under these faults, and then need an operator": lambda test, run: (
+        not _is_durable(test, run)
+    ),
+}
+"""Why a failure to recover is never confirmed."""
+
+
+class Confirmation(NamedTuple):
+    """What came of the attempt to confirm a failure to recover.
+
+    Attributes:
+        sentences: For the report; () if there was nothing to confirm.
+        rerun: If it is confirmed, the violation that is now in the round's directory.
+        limit_s: The recovery limit of that run.
+        is_interrupted: Whether the worker was told to stop meanwhile.
+    """
+
+    sentences: tuple[str, ...] = ()
+    rerun: FinishedRun | None = None
+    limit_s: float = 0.0
+    is_interrupted: bool = False
+
+
+def find_recovery_gap(finished: FinishedRun) -> Gap | None:
+    """Return the gap which says that the cluster did not recover; None if it did, need not, or never got the time."""
+    result = finished.result
+    gaps = [gap for claim in result.claims if claim.name == "recovery" for gap in claim.gaps if not gap.is_tolerated]
+    if not gaps or not _was_probed(finished) or _read(finished).may_stay_down:
+        return None
+    return gaps[0]
+
+
+def confirm_failure_to_recover(first: FinishedRun, context: WorkerContext) -> Confirmation:
+    """Make the control and the reruns, if a probe of this run timed out without a declared limit."""
+    if first.test.system.lifecycle.recovery.kind == "set" or not _list_timed_out(first):
+        return Confirmation()
+    if obstacle := _find_obstacle(first):
+        return Confirmation((f"It was not rerun: {obstacle}.",))
+    try:
+        plan = replace(first.plan, faults=(), watch_files=first.plan.traces_files)
+        control = context.execute_aside(resolve(plan, base_image=first.test.base_image))
+        if control.result.interrupted:
+            return Confirmation(is_interrupted=True)
+        if not _has_served_to_the_end(control):
+            return Confirmation(("It was not rerun: a control run without faults did not serve to its end either.",))
+        return _rerun(first, context)
+    except (SplitbrainError, OSError) as error:  # the round must not be lost over this
+        return Confirmation((f"It could not be rerun. {error}",))
+
+
+def choose_recovery_limit_s(lifecycle: Lifecycle, waited_s: float = 0.0) -> float:
+    """Return the limit of a rerun. Despite its cap, it is well above the time that the first run has waited.
+
+    >>> choose_recovery_limit_s(Lifecycle()), choose_recovery_limit_s(Lifecycle(start_s=400))
+    (225.0, 900.0)
+    >>> choose_recovery_limit_s(Lifecycle(), waited_s=1000)
+    1500.0
+    """
+    usual_s = min(LIMIT_FACTOR * (lifecycle.recovery.seconds + lifecycle.grace_s), LIMIT_CAP_S)
+    return float(min(math.ceil(max(usual_s, WAITED_FACTOR * waited_s)), LIMIT_S_MAX))
+
+
+def with_recovery_limit(plan: Plan, limit_s: float) -> Plan:
+    """Return the plan of a rerun."""
+    return replace(plan, options={**plan.options, "recovery_limit": limit_s})
+
+
+def _rerun(first: FinishedRun, context: WorkerContext) -> Confirmation:
+    waited_s = _measure_wait_s(_list_timed_out(first))
+    limit_s = choose_recovery_limit_s(first.test.system.lifecycle, waited_s)
+    plan = with_recovery_limit(first.plan, limit_s)
+    option = f"--recovery-limit {limit_s:g}"
+    reruns_max = 1 if first.test.environment.is_simulated else REAL_RERUNS_MAX
+    for number in range(1, reruns_max + 1):
+        test = resolve(plan, base_image=first.test.base_image)
+        rerun = context.execute_aside(test, replaces_run=partial(_reproduces, first))
+        if rerun.result.interrupted:
+            return Confirmation(is_interrupted=True)
+        if _reproduces(first, rerun):
+            sentences = (
+                f"The hunt saw no recovery in {waited_s:.0f} s, so it chose {option} and reran the plan.",
+                f"It reproduced in 1 of {format_count(number, 'rerun')}:"
+                f" no recovery in {_measure_wait_s(_list_timed_out(rerun)):.0f} s.",
+                "A control run without faults served to its end.",
+                *_quote_lost_log_lines(first, rerun),
+            )
+            return Confirmation(sentences, rerun, limit_s)
+        if _has_served_to_the_end(rerun) and (took_s := _measure_wait_s(_list_required(rerun))) > waited_s:
+            return Confirmation((f"It may only be slow: a rerun with {option} served after {took_s:.0f} s.",))
+    return Confirmation((f"It did not reproduce in {format_count(reruns_max, 'rerun')} with {option}.",))
+
+
+def _reproduces(first: FinishedRun, rerun: FinishedRun) -> bool:
+    """The node may differ, since another one may lead."""
+    probes = {result.probe for result in _list_timed_out(first)}
+    return (
+        any(result.probe in probes for result in _list_timed_out(rerun))
+        and not _find_obstacle(rerun)
+        and rerun.result.for_campaigns.outcome == "violation"
+        and any(anomaly.guarantee == LIVENESS for anomaly in rerun.anomalies())
+    )
+
+
+def _quote_lost_log_lines(first: FinishedRun, rerun: FinishedRun) -> list[str]:
+    kept = {anomaly.identity for anomaly in rerun.anomalies()}
+    logged = {anomaly.identity: anomaly.sentence for anomaly in first.anomalies() if anomaly.guarantee == LOG_PATTERN}
+    return [f"Only in the first run: {sentence}" for identity, sentence in logged.items() if identity not in kept]
+
+
+# ── what the probes recorded ─────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _read(finished: FinishedRun) -> RecordedRun:
+    assert finished.history is not None
+    return RecordedRun(finished.history, finished.plan, finished.servers)
+
+
+def _was_probed(finished: FinishedRun) -> bool:
+    is_complete = not finished.result.interrupted and finished.result.failure is None
+    return is_complete and finished.servers is not None and bool(finished.servers.probes)
+
+
+def _list_required(finished: FinishedRun) -> list[ProbeResult]:
+    return [result for result in _read(finished).probes if result.is_required]
+
+
+def _list_timed_out(finished: FinishedRun) -> list[ProbeResult]:
+    return list_timed_out(_read(finished)) if _was_probed(finished) else []
+
+
+def _has_served_to_the_end(finished: FinishedRun) -> bool:
+    has_served = _was_probed(finished) and finished.result.counts.ok > 0
+    return has_served and all(result.has_passed for result in _list_required(finished))
+
+
+def _measure_wait_s(results: Iterable[ProbeResult]) -> float:
+    return max((result.waited_s for result in results), default=0.0)
+
+
+# ── obstacles ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _find_obstacle(finished: FinishedRun) -> str:
+    run = _read(finished)
+    return next((reason for reason, applies in OBSTACLES.items() if applies(finished.test, run)), "")
+
+
+def _have_hit_half(faults: Iterable[FaultWindow], plan: Plan) -> bool:
+    """The faults need not overlap, since a node may not have rejoined before the next one."""
+    nodes = {node for fault in faults for node in fault.nodes or plan.node_names()}
+    return 2 * len(nodes) >= plan.nodes
+
+
+def _is_durable(test: Test, run: RecordedRun) -> bool:
+    """A system counts as durable unless its table of guarantees says otherwise."""
+    promises = promises_of(test.plan, test.system)
+    if promises is None:
+        return True
+    faults = promises.match_faults({fault.kind: fault.facts for fault in run.faults})
+    explanation = promises.explain_guarantee(faults, promises.table.durability)
+    return explanation is None or explanation.promised
