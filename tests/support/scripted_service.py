@@ -186,14 +186,21 @@ class _Test(Test):
         return _Environment()
 
 
-def run_service(service, directory, *, after_s=4.0, workload=WORKLOAD, driver=None, **fields):
-    """Kill n3 from 4 s to 5 s, and go on for `after_s`. Returns the finished run."""
-    plan = Plan(
+def run_service(service, directory, *, workload=WORKLOAD, driver=None, **fields):
+    """Run the plan of `build_plan`. Returns the finished run."""
+    return execute(build_test(build_plan(workload=workload, **fields), service, workload), directory, driver=driver)
+
+
+def build_test(plan, service, workload=WORKLOAD):
+    return _Test(plan, service, workload, environment_traits("sim"), tuple(workload.checkers(plan)))
+
+
+def build_plan(*, after_s=4.0, workload=WORKLOAD, **fields):
+    """Kill n3 from 4 s to 5 s, and go on for `after_s`."""
+    return Plan(
         **{"nodes": 3, "concurrency": 3, "rate": 30.0, "quiet_s": 3.0, "seed": 1, "op_timeout_s": 2.0} | fields,
         time_limit_s=5 + after_s,
         nemesis=("kill",),
         faults=(PlannedFault(kind="kill", target="n3", at_s=4.0, duration_s=1.0),),
         options={option.name: option.default for option in workload.options},
     )
-    test = _Test(plan, service, workload, environment_traits("sim"), tuple(workload.checkers(plan)))
-    return execute(test, directory, driver=driver)

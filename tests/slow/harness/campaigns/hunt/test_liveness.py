@@ -1,0 +1,131 @@
+"""A hunt confirms a failure to recover by a control and a rerun. All of it happens in virtual time."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from splitbrain.archive.store import create_run
+from splitbrain.harness.campaigns import worker
+from splitbrain.harness.campaigns.cases import WorkerContext
+from splitbrain.harness.campaigns.hunt import liveness, rounds
+from splitbrain.harness.campaigns.hunt.rounds import Round
+from splitbrain.harness.campaigns.storing import store_run
+from splitbrain.harness.publishing.records import read_story
+from splitbrain.harness.runs.observer import Observer
+from splitbrain.harness.runs.read_back import read_and_judge
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.faults import FaultWindow
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.verdicts.hunt import NOT_RECOVERED
+from tests.support.scripted_service import NEVER, Service, build_plan, build_test, now_s
+
+PLAN = build_plan()
+
+
+def read_only(until_s=NEVER):
+    return {"error": lambda op, node, seconds: op.f != "read" and 0 <= seconds < until_s and "read-only"}
+
+
+@pytest.fixture
+def hunt(monkeypatch, tmp_path):
+    """Make a round. Its runs get one script each, and must use them all."""
+
+    def make_round(*scripts, lifecycle=None, **fields):
+        remaining = list(scripts)
+
+        def resolve_next(plan, base_image):
+            service = Service(lifecycle=(lifecycle or Lifecycle()).with_options(plan.options), **remaining.pop(0))
+            return build_test(plan, service)
+
+        monkeypatch.setattr(rounds, "resolve", resolve_next)
+        monkeypatch.setattr(liveness, "resolve", resolve_next)
+        monkeypatch.setattr(WorkerContext, "repeat", lambda _self, finished, _record: finished)
+        run = create_run(tmp_path, PLAN)
+        result = Round(name="hunt", plan=PLAN, **fields).make(WorkerContext(run, Observer()))
+        assert not remaining
+        return replace(result, run=run)
+
+    return make_round
+
+
+@pytest.mark.parametrize(
+    ("script", "anomaly"), [(read_only(), "no-recovery"), ({"ready_s": {"n3": NEVER}}, "server-not-back")]
+)
+def test_a_hang_that_reproduces_is_kept_as_a_violation_of_a_declared_limit(hunt, tmp_path, script, anomaly):
+    result = hunt(script, script, script)
+    assert [(broken.anomaly, broken.guarantee) for broken in result.facts.broken] == [(anomaly, "liveness")]
+    tried = " ".join(read_story(result.run).tried)
+    assert all(words in tried for words in ("chose --recovery-limit 225", "It reproduced", "without faults served"))
+    _, checked = read_and_judge(build_test(result.run.plan(), Service()), result.run.path)
+    assert checked.outcome == result.outcome == "violation"
+    stored = store_run(tmp_path / "client", Round(name="hunt", plan=PLAN), replace(result, run=None))
+    assert stored.plan().options["recovery_limit"] == 225
+
+
+@pytest.mark.parametrize(
+    ("scripts", "words"),
+    [
+        ([read_only(100)] * 3, "It may only be slow"),
+        ([{"ready_s": {"n3": 200}}] * 3, "It may only be slow"),
+        ([read_only(), {}, {}], "did not reproduce"),
+        ([read_only(), {}, {"stalls_s": NEVER}], "did not reproduce"),  # another probe
+        ([{"error": lambda op, node, seconds: now_s() > 6 and "quota"}] * 2, "a control run without faults did not"),
+    ],
+)
+def test_an_unconfirmed_round_keeps_its_first_run(hunt, scripts, words):
+    result = hunt(*scripts)
+    assert (result.outcome, result.facts.problem.outcome, result.facts.broken) == ("untested", NOT_RECOVERED, ())
+    assert words in result.reason
+    assert result.run.result().outcome == "untested"
+    assert "recovery_limit" not in result.run.plan().options
+
+
+def test_a_log_line_does_not_hide_the_hang(hunt):
+    result = hunt(*[read_only()] * 3, lifecycle=Lifecycle(crash_log="ready"))
+    assert {broken.anomaly for broken in result.facts.broken} == {"log-line", "no-recovery"}
+
+
+@pytest.mark.parametrize(
+    ("fields", "outcome"),
+    [
+        ({"known": frozenset({"no-recovery"})}, "untested"),
+        ({"lifecycle": Lifecycle(elects=False)}, "untested"),
+        ({"lifecycle": Lifecycle(recover_s=20)}, "violation"),
+    ],
+)
+def test_rounds_that_are_not_rerun(hunt, fields, outcome):
+    assert hunt(read_only(), **fields).outcome == outcome
+
+
+def list_obstacles(test, kind, *nodes, damaged=()):
+    run = SimpleNamespace(plan=test.plan, faults=[FaultWindow("fault-1", kind, nodes)], may_stay_down=damaged)
+    return " ".join(reason for reason, applies in liveness.OBSTACLES.items() if applies(test, run))
+
+
+def test_systems_that_may_need_an_operator_are_not_confirmed():
+    store = resolve({"nodes": 3})
+    assert not list_obstacles(store, "power", "n1", "n2", "n3")
+    assert "damaged" in list_obstacles(store, "kill", "n1", damaged=["n1"])
+    assert "afresh" in list_obstacles(replace(store, environment=environment_traits("compose")), "kill", "n1")
+    assert "failover" in list_obstacles(resolve({"options": {"election": "none"}}), "kill", "n1")
+    assert "lose data" in list_obstacles(resolve({"options": {"fsync": "never"}}), "power", "n1")
+
+    diskless = build_test(PLAN, Service())
+    assert "durable state" in list_obstacles(diskless, "kill", "n1", "n2")
+    assert not list_obstacles(diskless, "pause", "n1", "n2")
+
+    fragile = build_test(PLAN, Service(lifecycle=Lifecycle(may_lose_majority=False)))
+    assert "majority" in list_obstacles(fragile, "pause", "n1", "n2")
+    assert not list_obstacles(fragile, "pause", "n1")
+
+
+def test_the_watchdog_allows_for_the_limit_of_a_rerun():
+    limits = []
+    case = Round(name="hunt", plan=msgspec.structs.replace(PLAN, on="local"))
+    watchdog = worker._Watchdog(case, SimpleNamespace(send=limits.append))
+    watchdog.on_start(resolve(liveness.with_recovery_limit(PLAN, 900.0)).build_environment())
+    watchdog.on_phase("recover")
+    assert limits[0].seconds > 900
