@@ -60,8 +60,8 @@ PRESENCE_PROBES: Final = (LISTENS, "reads")
 
 NOT_BACK: Final = AnomalyKind(
     name=SERVER_NOT_BACK,
-    headline="Servers did not come back",
-    single="A server did not come back",
+    headline="Liveness violated: servers did not come back",
+    single="Liveness violated: a server did not come back",
     one="server did not come back",
     many="servers did not come back",
     severity=45,
