@@ -273,3 +273,11 @@ def test_a_change_without_an_undo_stays_until_it_is_reported(ledgers: Path) -> N
     assert list(ledger.undo_leftovers(lambda _change: True, report_manual=messages.append)) == []
     assert messages == ["Left in place: some keys, of the run run. To undo that, delete them."]
     assert list(ledgers.iterdir()) == []
+
+
+@pytest.mark.parametrize(("name", "may_change"), [("LEADER_KEY", False), ("API_TOKEN", True), ("PGPASSWORD", True)])
+def test_only_a_credential_may_change_before_cleanup(name: str, may_change: bool, monkeypatch) -> None:
+    monkeypatch.setenv(name, "first")
+    before = ledger.fingerprint_variables(f"heal ${name}", ())
+    monkeypatch.setenv(name, "second")
+    assert (ledger.fingerprint_variables(f"heal ${name}", ()) == before) == may_change
