@@ -356,9 +356,7 @@ class StoryOracle:
         covered = len(self._find_deleted(acknowledged) - set(lost))
         if "more" in group and f"another {covered:,} were deleted" not in group["more"]:
             yield f"{group['more']}: there are {covered}"
-        before_final_reads = max(
-            event["index"] for event in self.events if event["process"] == "nemesis" or event["f"] != "read"
-        )
+        before_final_reads = max(event["index"] for event in self.events if event["f"] == "final-reads")
         for index in lost:
             if not self._is_lost(index, before_final_reads):
                 yield f"write {index} is there"

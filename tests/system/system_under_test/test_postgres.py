@@ -22,7 +22,7 @@ def run(folder: Path, capsys: pytest.CaptureFixture[str], *words: str) -> dict[s
 def test_transactions_are_serializable_under_faults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     faults = ("--nemesis", "partition,kill,pause", "--interval", "1", "--duration", "2", "--time-limit", "12")
     result = run(tmp_path, capsys, "--workload", "txn", "--isolation", "serializable", *faults)
-    assert result["outcome"] == "valid", result
+    assert result["outcome"] == "valid", result["reason"]
 
 
 def test_a_fail_over_loses_what_only_the_old_primary_had(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -57,7 +57,8 @@ def test_a_run_on_processes_ends_in_every_phase(phase: str, tmp_path: Path) -> N
     with terminated_run(tmp_path / "store", f" {phase}", "--on", "local", *KILLS) as run:
         assert run.returncode == 130
     for history in tmp_path.glob("store/*/2*/history.jsonl*"):
-        assert read_history(history).events[-1].value == "the run was told to end at once"
+        *_, interruption, end = read_history(history).events
+        assert (interruption.value, end.f) == ("the run was told to end at once", "end")
 
 
 @pytest.mark.docker
