@@ -93,7 +93,7 @@ def _weak_settings(run: CheckedRun) -> Iterator[Exemption]:
 
 
 def _voiding_faults(run: CheckedRun) -> Iterator[Exemption]:
-    """Such a fault is a disk that lies, or a damaged file."""
+    """Anomalies after a fault that voids the guarantees, such as a damaged file, are unclear."""
     for fault in run.faults:
         if fault.facts.voids_promises:
             reason = f"no system promises anything after {fault.id}"
