@@ -209,9 +209,11 @@ class Auditor:
         audit = self._sum_up(self._final)
         self.has_ended = self._is_over(self._final)
         if self.has_ended:
-            if self._system.can_make_leaders() and audit.differences:
-                audit = await self._with_differing_keys(audit)
-            self._record(audit)
+            try:
+                if self._system.can_make_leaders() and audit.differences:
+                    audit = await self._with_differing_keys(audit)
+            finally:
+                self._record(audit)
         return audit.state == "agreed"
 
     # ── letting replicas lead ────────────────────────────────────────────────────────────────────────────────────────

@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, closing
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -166,10 +166,10 @@ class Controller:
 
     async def _close(self, run: Controls) -> None:
         try:  # the history is closed before any wait, which a signal could cancel
-            if self.interrupts.is_abandoned:
-                _mark(run, INTERRUPTED, "the run was told to end at once")
-            run.servers.record(run.recorder)
-            run.recorder.close()
+            with closing(run.recorder):
+                if self.interrupts.is_abandoned:
+                    _mark(run, INTERRUPTED, "the run was told to end at once")
+                run.servers.record(run.recorder)
         finally:
             await run.interpreter.close()
             await run.nemesis.undo()

@@ -23,7 +23,7 @@ import msgspec
 
 from splitbrain.archive.store import Run
 from splitbrain.base import output, redaction, shutdown, system_files
-from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError
+from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError, StoreError
 from splitbrain.base.ledger import FAULT_KINDS, MANUAL, Ledger, temporary_folder, undo_leftovers
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.clients.programs import UnsupportedWorkloadError
@@ -103,7 +103,10 @@ def execute(
         exact = controller.driver.describe(controls)
     if driver is not None and exact is not None:  # what counts are the faults that happened, not those it could ask for
         test = replace(test, plan=exact)
-        run.write_plan(exact)
+        try:
+            run.write_plan(exact)
+        except StoreError as error:  # a full disk must not hide a violation
+            failure = failure or _classify_error(error)
     interrupted = controller.interrupts.count > 0
     if interrupted and not run.history_path.exists():
         raise KeyboardInterrupt
