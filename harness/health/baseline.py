@@ -7,7 +7,8 @@ scores `-threshold`, so the sum rises while the success rate is above the thresh
 is decided once the sum leaves a band around zero (Wald's sequential test, 1945). So neither a lucky success nor a few
 errors decide it.
 
-A CAS mismatch or an aborted transaction counts as served: the system processed the request.
+A CAS mismatch or an aborted transaction counts as served: the system processed the request. But if nothing commits any
+more, as with a lock that is never released, the aborts are failures.
 """
 
 from __future__ import annotations
@@ -40,12 +41,13 @@ NOTICEABLE_SCORE: Final = 1.5
 """Failures that cost less, such as two with a perfect baseline, do not prolong a time to recover."""
 UNOBSERVED_S_MAX: Final = 1.0
 """If nothing was tried for longer before the first success, it is unknown when the recovery came."""
-REJECTION: Final = re.compile(
-    r"^(?:mismatch|abort|conflict|insufficient|absent|overflow|too-large|http-409)|\b40(?:001|P01)\b|deadlock"
-    r"|could not serialize|serialization|write ?conflict",
+REJECTION: Final = re.compile("mismatch|insufficient|absent|overflow|too-large|http-409", re.IGNORECASE)
+"""Matches the start of an error that the stored data explains."""
+ABORT: Final = re.compile(
+    r"^(?:abort|conflict)|\b(?:40001\b|40P01\b|deadlock|could not serialize|serialization|write ?conflict)",
     re.IGNORECASE,
 )
-"""Matches the errors with which a working system rejects a request."""
+"""Matches an error that concurrent operations explain."""
 
 
 class Attempt(NamedTuple):
@@ -115,8 +117,8 @@ class Series:
         return last
 
     def describe_drop(self, completions: Sequence[Op]) -> str:
-        """Compare some completions, of which at least one is not served, with the baseline. Returns a clause."""
-        errors = Counter(op.error or "no error message" for op in completions if not is_served(op))
+        """Compare some completions, of which at least one is a failure, with the baseline. Returns a clause."""
+        errors = Counter(op.error or "no error message" for op in list_failures(completions))
         [(error, _)] = errors.most_common(1)
         clause = f'{errors.total()} of {len(completions)} {completions[0].f} operations failed ("{error}")'
         if not self.baseline:
@@ -134,18 +136,35 @@ class RecoveryTime(NamedTuple):
 
 def is_served(completion: Op) -> bool:
     """Whether the system processed a request, even if it rejected it."""
-    return completion.type == "ok" or (completion.type == "fail" and bool(REJECTION.search(completion.error or "")))
+    if completion.type != "fail":
+        return completion.type == "ok"
+    error = completion.error or ""
+    return bool(REJECTION.match(error) or ABORT.search(error))
+
+
+def is_abort(completion: Op) -> bool:
+    """Whether a request was rejected because of concurrent ones. The conflict of a CAS may be a mismatch."""
+    return completion.type == "fail" and completion.f != "cas" and bool(ABORT.search(completion.error or ""))
+
+
+def list_failures(completions: Sequence[Op]) -> Sequence[Op]:
+    """Return the completions that were not served. That includes the aborts, if nothing else was served."""
+    if all(map(is_abort, filter(is_served, completions))):
+        return completions
+    return [completion for completion in completions if not is_served(completion)]
 
 
 def collect_series(events: Iterable[Op]) -> dict[Access, list[Series]]:
     """Group the reads and the writes of a history by operation. One that was never served has no series."""
     attempts: dict[tuple[Access, str], list[Attempt]] = defaultdict(list)
     invocations: dict[int | str, Op] = {}
-    first_fault = math.inf
+    first_fault = last_heal = math.inf
     for op in events:
         if op.process == NEMESIS:
             if op.f.startswith("start-"):
                 first_fault = min(first_fault, op.index)
+            elif op.f.startswith("stop-"):
+                last_heal = op.index
         elif op.type == "invoke":
             invocations[op.process] = op
         elif (invocation := invocations.pop(op.process, None)) and (access := _find_access(invocation)):
@@ -154,9 +173,17 @@ def collect_series(events: Iterable[Op]) -> dict[Access, list[Series]]:
 
     series: dict[Access, list[Series]] = {access: [] for access in ACCESSES}
     for (access, _), group in attempts.items():
-        if any(attempt.is_served for attempt in group):
-            series[access].append(_build_series(group, first_fault))
+        if any(attempt.is_served and not is_abort(attempt.completion) for attempt in group):
+            series[access].append(_build_series(_discount_final_aborts(group, last_heal), first_fault))
     return series
+
+
+def _discount_final_aborts(attempts: list[Attempt], last_heal: float) -> list[Attempt]:
+    """Count the aborts after the event `last_heal` as failures, if there are many and nothing has committed since."""
+    completions = [attempt.completion for attempt in attempts if attempt.invocation.index > last_heal]
+    if len(completions) < DEGRADED_FAILURES or len(list_failures(completions)) < len(completions):
+        return attempts
+    return [each._replace(is_served=False) if each.invocation.index > last_heal else each for each in attempts]
 
 
 def _find_access(invocation: Op) -> Access | None:

@@ -2,10 +2,12 @@
 
 One table, `_rule_on`, applies to every required probe that never passed:
 
-    an exemption covers it                                         a note
-    the server keeps crashing, or a declared limit was exceeded    an anomaly
-    a product's node stayed away far beyond our estimate           an anomaly
-    otherwise                                                      a gap: the run is untested
+    an exemption covers it                                             a note
+    it was abandoned before its time was up                            a gap: the run is untested
+    the server is in a crash loop, and no peer is still starting       an anomaly
+    a declared limit was exceeded                                      an anomaly
+    one node of a product stayed away far beyond our estimate          an anomaly
+    otherwise                                                          a gap
 """
 
 from __future__ import annotations
@@ -36,7 +38,7 @@ from splitbrain.harness.health.recorded_run import (
     RecordedRun,
     Requirement,
 )
-from splitbrain.harness.health.recovery_times import describe_longest
+from splitbrain.harness.health.recovery_times import describe_longest, measure_absences
 from splitbrain.history.exit_reasons import make_signature
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.final_answers import (
@@ -55,8 +57,6 @@ ADVICE_LOOK_OR_WAIT: Final = "Look at the servers' logs, or raise --quiet-period
 LIVENESS: Final = "liveness"
 """The guarantee that a cluster serves again once all faults are healed."""
 LONG_RECOVERY_S: Final = 5.0
-PRESENCE_PROBES: Final = (LISTENS, "reads")
-"""A node that fails one of these has not come back at all."""
 
 NOT_BACK: Final = AnomalyKind(
     name=SERVER_NOT_BACK,
@@ -92,15 +92,16 @@ def _rule_on(result: ProbeResult, run: RecordedRun) -> Ruling:
     if result.ending == "crash loop" and not is_a_peer_starting:
         return "anomaly"
     limit = run.servers.recovery
-    return "anomaly" if limit.kind == "set" or (limit.kind == "estimate" and _is_absence(result)) else "gap"
+    return "anomaly" if limit.kind == "set" or (limit.kind == "estimate" and _is_absence(result, run)) else "gap"
 
 
 def find_recovery_exemption(
     probe: str, node: str, plan: Plan, faults: Sequence[FaultWindow], exits: Sequence[ServerExit]
 ) -> str:
     """Say why a probe need not pass on a node, or on the CLUSTER, as a clause; "" if it must."""
-    nodes = plan.node_names() if node == CLUSTER else [node]
-    if down := [name for name in nodes if may_stay_down(name, faults, exits)]:
+    down = [name for name in plan.node_names() if may_stay_down(name, faults, exits)]
+    lacks_quorum = probe in ACCESSES and 2 * len(down) >= plan.nodes
+    if down and (node in (CLUSTER, *down) or lacks_quorum):
         return f"{join_words(down)} may stay down after the faults"
     if probe == "writes":
         # A custom fault declares damage only so that servers may exit. Its `lift` is to undo all of it.
@@ -130,8 +131,15 @@ def _find_crashed(run: RecordedRun) -> set[str]:
     return {each.node for each in run.exits if each.code is not None and not find_excuse(each, run.faults)}
 
 
-def _is_absence(result: ProbeResult) -> bool:
-    return result.node != CLUSTER and (result.probe in PRESENCE_PROBES or result.ending == "crash loop")
+def _is_absence(result: ProbeResult, run: RecordedRun) -> bool:
+    """Whether one node is to blame. If none serves reads, each may only be waiting for the others."""
+    if result.node == CLUSTER:
+        return False
+    if result.probe == LISTENS or result.ending == "crash loop":
+        return True
+    failed = {other.node for other in run.probes if other.probe == "reads" and not other.has_passed}
+    passed = {other.node for other in run.probes if other.probe == "reads" and other.has_passed}
+    return result.probe == "reads" and bool({*passed, *run.final_answers.serving} - failed)
 
 
 # ── anomalies ─────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -143,7 +151,7 @@ def check_recovery(run: RecordedRun) -> Verdict | None:
         return None
     limit = run.servers.recovery
     failed = _select(run, "anomaly")
-    anomalies = [_report_absence(result, run) for result in failed if _is_absence(result)]
+    anomalies = [_report_absence(result, run) for result in failed if _is_absence(result, run)]
     # A cluster that misses a server need not recover, and that server is reported already.
     if not anomalies and not _find_crashed(run):
         anomalies = [_report_overrun(NO_RECOVERY, _describe_failure(result), limit, result.node) for result in failed]
@@ -164,8 +172,16 @@ def _find_late_recoveries(run: RecordedRun, limit: Limit) -> Iterator[Anomaly]:
             yield _report_overrun(TOO_SLOW, f"{result.problem}.", limit)
             return
     for each in run.recovery_times:
-        if each.is_last and each.seconds > limit.seconds and not _find_exemption(each.access, CLUSTER, run):
+        if not each.is_last or _find_exemption(each.access, CLUSTER, run):
+            continue
+        if each.seconds > limit.seconds:
             yield _report_overrun(NO_RECOVERY, f"{each.describe()}.", limit)
+            continue
+        assert each.fault.stop_ns is not None
+        for node, seconds in measure_absences(run.history, each.access, each.fault.stop_ns / 1e9, run.probes):
+            if seconds > limit.seconds:
+                sentence = f"{node} served no {each.access} for {seconds:.2f} s after {each.fault.id} was healed."
+                yield _report_overrun(NO_RECOVERY, sentence, limit, node)
 
 
 def _report_overrun(kind: AnomalyKind, sentence: str, limit: Limit, node: str = CLUSTER) -> Anomaly:
@@ -215,7 +231,11 @@ def _need_passed_probes(run: RecordedRun) -> Iterator[Gap]:
         yield Gap(_describe_failure(same[0], [result.node for result in same]), advice, rule=f"probe {name}")
     for result in _select(run, "note"):
         detail = f"{_describe_failure(result)} That is expected: {_find_exemption(result.probe, result.node, run)}."
-        caveat = f"{result.probe} did not recover" if result.probe in ACCESSES else ""
+        caveat = ""
+        if result.probe in ACCESSES:
+            caveat = f"{result.probe} did not recover"
+        elif result.node == CLUSTER:
+            caveat = "the cluster did not recover fully"
         yield Gap(detail, is_tolerated=True, caveat=caveat, rule=f"exempted probe {result.probe}")
 
 

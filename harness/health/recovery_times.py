@@ -4,9 +4,18 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Sequence
+from itertools import takewhile
 from typing import NamedTuple
 
-from splitbrain.harness.health.baseline import ACCESSES, Access, Series, collect_series, measure_recovery
+from splitbrain.harness.health.baseline import (
+    ACCESSES,
+    DEGRADED_FAILURES,
+    Access,
+    Series,
+    collect_series,
+    find_serving_nodes,
+    measure_recovery,
+)
 from splitbrain.history import History
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.functions import is_read_only
@@ -61,6 +70,25 @@ def list_recovery_times(
             if bounds_s:
                 times.append(FaultRecovery(fault, access, max(bounds_s), was_seen, is_last))
     return times
+
+
+def measure_absences(
+    history: History, access: Access, healed_s: float, probes: Sequence[ProbeResult]
+) -> Iterator[tuple[str, float]]:
+    """Yield each node that served before the faults, with the seconds for which it served nothing after `healed_s`.
+
+    The success rate of a large cluster hardly shows one such node.
+    """
+    series = collect_series(history.events)[access]
+    attempts = sorted((one for each in series for one in each.between(healed_s)), key=lambda one: one.invoked_s)
+    for node in find_serving_nodes(series):
+        own = [attempt for attempt in attempts if attempt.node == node]
+        failed_s = [attempt.invoked_s for attempt in takewhile(lambda attempt: not attempt.is_served, own)]
+        probed_s = [each.failed_s for each in probes if (each.probe, each.node) == (access, node) and each.failed_s]
+        if own and len(failed_s) == len(own) and probed_s:
+            yield node, max(probed_s) - healed_s
+        elif len(failed_s) >= DEGRADED_FAILURES:  # fewer may be the first use of broken connections
+            yield node, failed_s[-1] - healed_s
 
 
 def collect_workload_series(history: History) -> dict[Access, list[Series]]:

@@ -48,13 +48,15 @@ class CaughtUp(Probe):
     name = "caught up"
     phase = "quiet"
 
-    def list_nodes(self) -> Sequence[str]:
+    def begin(self) -> None:
         run = self.run
         self._began_s = run.now_s()
         self._latest = run.test.workload.find_latest_write(run.recorder.events)
         self._is_silent = False
         self._awaits_only_copy = False
-        return [CLUSTER] if run.test.plan.quiet_s else []
+
+    def list_nodes(self) -> Sequence[str]:
+        return [CLUSTER] if self.run.test.plan.quiet_s else []
 
     async def ask(self, node: str) -> str:
         run = self.run
@@ -108,7 +110,7 @@ class Runs(Probe):
 
 
 class Listens(Probe):
-    """The server has finished starting. That goes without asking if the whole cluster was ready."""
+    """The server has finished starting. Skipped if the whole cluster was ready."""
 
     name = LISTENS
 

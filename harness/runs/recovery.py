@@ -40,6 +40,10 @@ class FinalAnswerError(Exception):
         self.ending = ending
 
 
+class NoAnswerError(Exception):
+    """A probe could not ask its question. It is tried again, but never counts against the server."""
+
+
 class Probe:
     """One condition that a recovered cluster meets. A subclass sets `name` and implements `ask`.
 
@@ -55,8 +59,11 @@ class Probe:
     def __init__(self, run: Controls) -> None:
         self.run = run
 
+    def begin(self) -> None:
+        """Called once, when the probe's turn has come."""
+
     def list_nodes(self) -> Sequence[str]:
-        """Return the nodes to ask: [CLUSTER] for the cluster as a whole, or [] to skip the probe. Called once."""
+        """Return the nodes to ask: [CLUSTER] for the cluster as a whole, or [] to skip the probe."""
         return [CLUSTER]
 
     async def ask(self, node: str) -> str:
@@ -64,6 +71,7 @@ class Probe:
 
         Raises:
             FinalAnswerError: It does not hold, and waiting would not help.
+            NoAnswerError: It is unknown whether it holds.
         """
         raise NotImplementedError
 
@@ -81,7 +89,7 @@ class Recovery:
         self._began_s = run.now_s()
         self._faults = fault_windows(run.recorder.events)
         heals_s = [self._began_s if fault.stop_ns is None else fault.stop_ns / 1e9 for fault in self._faults]
-        self._healed_s = max(heals_s, default=self._began_s)
+        self._waiting_since_s = max(heals_s, default=self._began_s)
 
     async def wait_for(self, phase: Phase) -> None:
         """Poll the probes of a phase one after another, each on all its nodes at once.
@@ -94,6 +102,7 @@ class Recovery:
         for probe in self._probes:
             if probe.phase != phase:
                 continue
+            probe.begin()
             nodes = [node for node in probe.list_nodes() if node not in failed]
             polls = [asyncio.create_task(self._poll(probe, node, deadline_s)) for node in nodes]
             try:
@@ -117,7 +126,7 @@ class Recovery:
         election_s = min(lifecycle.elect_s, lifecycle.recovery.seconds)
         grace_s = lifecycle.grace_s
         if lifecycle.recovery.kind == "default":  # nobody is blamed, so the rest of the main phase counts as waiting
-            grace_s -= self._began_s - self._healed_s
+            grace_s -= self._began_s - self._waiting_since_s
         return max(deadline_s, run.now_s() + max(election_s, grace_s, run.servers.restart_s))
 
     async def _poll(self, probe: Probe, node: str, deadline_s: float) -> ProbeResult:
@@ -128,11 +137,15 @@ class Recovery:
         ending: Ending | None
         for questions in count(1):
             asked_s = run.now_s()
+            was_answered = True
             try:
                 async with asyncio.timeout(max(0.0, deadline_s - asked_s) + QUESTION_S):
                     problem = await probe.ask(node)
             except TimeoutError:
                 problem = f"the probe {probe.name!r} got no response"
+            except NoAnswerError as error:
+                problem = str(error)
+                was_answered = False
             except FinalAnswerError as answer:
                 problem = str(answer)
                 ending = answer.ending
@@ -140,7 +153,8 @@ class Recovery:
             if not problem:
                 ending = "passed"
                 break
-            failed_s = asked_s
+            if was_answered:
+                failed_s = asked_s
             is_within_limit = run.now_s() < deadline_s or questions < QUESTIONS_MIN
             if ending := await self._give_up(probe, node, has_time=probe.has_time(is_within_limit=is_within_limit)):
                 break
@@ -151,6 +165,8 @@ class Recovery:
             await asyncio.sleep(min(POLL_S_MAX, max(POLL_S_MIN, POLL_SHARE * waited_s)))
 
         assert ending is not None
+        if ending == "timed out" and not was_answered:
+            ending = "abandoned"
         log = run.cluster.log_tail(node) if node and problem else ""
         return ProbeResult(
             probe=probe.name,
@@ -158,7 +174,7 @@ class Recovery:
             is_required=probe.phase == "confirm",
             ending=ending,
             problem=redact(problem),
-            waited_s=round(run.now_s() - self._healed_s, 3),
+            waited_s=round(run.now_s() - self._waiting_since_s, 3),
             failed_s=failed_s,
             last_lines=redact(quote_log(log)) if log else "",
         )
@@ -171,7 +187,7 @@ class Recovery:
             return None if has_time else "timed out"
         if not has_time:
             await servers.look_for_dead()
-        if servers.keeps_exiting(node):
+        if servers.is_in_crash_loop(node):
             return None if has_time and node not in servers.dead else "crash loop"
         has_crashed = bool(servers.dead) and servers.find_unexcused_exit(run.recorder.events) is not None
         is_exempt = find_recovery_exemption(probe.name, node, run.test.plan, self._faults, servers.list_exits() or ())

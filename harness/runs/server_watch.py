@@ -7,6 +7,7 @@ exited and is not started again, or if it exits at every restart although its pe
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
@@ -58,6 +59,7 @@ class ServerWatch:
         self._history_began_s = 0.0
         self._recovery_began_s = 0.0
         self._excused_until_s: dict[str, float] = {}  # by node, when it was last ready, or a peer was still starting
+        self._served_s: dict[str, float] = {}  # by node, when it last served a probe
         self._slow_starts: list[Overrun] = []
         self._leaders: list[str] = []
         self._is_complete = False
@@ -205,6 +207,18 @@ class ServerWatch:
         """Whether a server has exited again and again since the last fault."""
         recent_exits = [end for end in self._list_exits_of(node) if end.noticed_s >= self._recovery_began_s]
         return len(recent_exits) >= REPEATED_EXITS
+
+    def note_served(self, node: str) -> None:
+        """Note that a node has just served a request."""
+        self._served_s[node] = asyncio.get_running_loop().time()
+
+    def is_in_crash_loop(self, node: str) -> bool:
+        """Whether a server still keeps exiting, and serves nothing between its exits."""
+        if not self.keeps_exiting(node):
+            return False
+        recently_s = asyncio.get_running_loop().time() - HOPELESS_S
+        exited_s = self._list_exits_of(node)[-1].noticed_s
+        return node in self.dead or self._served_s.get(node, -math.inf) < recently_s <= exited_s
 
     async def _update_dead(self, nodes: Collection[str]) -> None:
         if not self.sees_states:

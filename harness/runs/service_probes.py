@@ -26,10 +26,12 @@ from splitbrain.harness.health.baseline import (
     Series,
     collect_series,
     find_serving_nodes,
+    is_abort,
     is_served,
+    list_failures,
     skip_outage,
 )
-from splitbrain.harness.runs.recovery import FinalAnswerError, Probe
+from splitbrain.harness.runs.recovery import FinalAnswerError, NoAnswerError, Probe
 from splitbrain.history.answers import MALFORMED
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.functions import list_steps
@@ -59,7 +61,7 @@ class _ServiceProbe(Probe):
     def may_send(self) -> bool:
         return not self.run.is_driven
 
-    def list_nodes(self) -> Sequence[str]:
+    def begin(self) -> None:
         run = self.run
         self._series = collect_series(run.recorder.events)[self.name]
         self._faults = fault_windows(run.recorder.events)
@@ -68,12 +70,14 @@ class _ServiceProbe(Probe):
         self._failed_nodes: set[str] = set()
         # Concurrent writes could abort each other.
         self._turn = asyncio.Lock() if self.name == "writes" else nullcontext()
+        self._nodes = [node for node in find_serving_nodes(self._series) if node in run.cluster.called] or [CLUSTER]
+
+    def list_nodes(self) -> Sequence[str]:
         if not self._series:
             return []
         if not self.may_send:
             was_served = any(skip_outage(series.between(self._healed_s)) for series in self._series)
             return [CLUSTER] if was_served or any(map(self._list_degraded, self._series)) else []
-        self._nodes = [node for node in find_serving_nodes(self._series) if node in run.cluster.called] or [CLUSTER]
         return self._nodes
 
     async def ask(self, node: str) -> str:
@@ -98,6 +102,8 @@ class _ServiceProbe(Probe):
     def _has_recovered_in_history(self, series: Series, node: str) -> bool:
         attempts = series.between(self._healed_s)
         own = [attempt for attempt in attempts if node in (CLUSTER, attempt.node)]
+        if all(is_abort(attempt.completion) for attempt in own if attempt.is_served):
+            return False
         # A timeout names no node, so the attempts of all nodes count too.
         return series.rate_at_end(attempts) == series.rate_at_end(own) == "recovered" and own[-1].is_served
 
@@ -150,37 +156,35 @@ class _ServiceProbe(Probe):
         """Return "" once one node serves the operation, and otherwise the problem of the first."""
         problems = []
         for node in nodes:
-            problem = await self._try_node(series, node, needed)
-            if not problem:
+            completions = await self._try_node(series, node, needed)
+            if _score(series, completions) > 0:
                 return ""
-            problems.append(problem)
+            errors = [completion.error or "" for completion in list_failures(completions)]
+            if not all(error.startswith(CLIENT_ERRORS) for error in errors):
+                problems.append(series.describe_drop(completions))
+        if not problems:
+            raise NoAnswerError(f'the client failed ("{errors[-1]}")')
         return problems[0]
 
-    async def _try_node(self, series: Series, node: str, needed: float) -> str:
+    async def _try_node(self, series: Series, node: str, needed: float) -> list[Op]:
+        """Send operations until their success rate is decided or the trial's time is up. Return their completions."""
         run = self.run
         began_s = run.now_s()
         pause_s = min(1.0, len(self._nodes) / run.test.plan.rate)  # a service may throttle a higher rate
         completions = []
-        errors = []
-        score = 0.0
         for attempt in cycle(reversed(series.attempts[-REPEATED_MAX:])):
             async with self._turn:
                 completion = await run.clients.unrecorded.send(node, _renew(attempt.invocation, self._values))
             completions.append(completion)
-            score += is_served(completion) - series.threshold
-            if not is_served(completion):
-                errors.append(completion.error or "")
-            is_failing = score < 0 and len(errors) > 1
+            if is_served(completion):
+                run.servers.note_served(node)
+            score = _score(series, completions)
+            is_failing = score < 0 and len(list_failures(completions)) > 1
             is_late = run.now_s() - began_s >= (FAILING_TRIAL_S if is_failing else TRIAL_S)
             if series.classify(score, needed) != "undecided" or is_late:
                 break
             await asyncio.sleep(pause_s)
-        if score > 0:
-            return ""
-        is_client_broken = all(error.startswith(CLIENT_ERRORS) for error in errors)
-        if is_client_broken and self._failed_nodes:
-            raise FinalAnswerError(f'the client failed ("{errors[-1]}")')
-        return series.describe_drop(completions)
+        return completions
 
 
 class Reads(_ServiceProbe):
@@ -197,6 +201,10 @@ class Writes(_ServiceProbe):
     @property
     def may_send(self) -> bool:
         return super().may_send and self.run.test.workload.allows_further_writes
+
+
+def _score(series: Series, completions: Sequence[Op]) -> float:
+    return len(completions) * (1 - series.threshold) - len(list_failures(completions))
 
 
 def _renew(invocation: Op, values: Iterator[int]) -> Op:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 
-from splitbrain.harness.runs.audit import Auditor, can_audit
+from splitbrain.harness.runs.audit import Auditor, can_audit, limit_final_audit_s
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.recovery import Probe
@@ -53,8 +53,13 @@ class Agrees(Probe):
         super().__init__(run)
         self._auditor = auditor
 
+    def begin(self) -> None:
+        test = self.run.test
+        self._deadline_s = self.run.now_s() + limit_final_audit_s(test.system.lifecycle, test.plan.nodes)
+
     async def ask(self, node: str) -> str:
         return "" if await self._auditor.continue_final_audit() else "the replicas differ"
 
     def has_time(self, *, is_within_limit: bool) -> bool:
-        return not self._auditor.has_ended  # a replica gets more time while it makes progress
+        """A replica gets more time while it makes progress."""
+        return not self._auditor.has_ended and self.run.now_s() < self._deadline_s

@@ -65,6 +65,9 @@ def test_a_healthy_service_is_valid_at_once(tmp_path, after_s):
         ({"functions": WRITES, "share": 0.5}, 4),
         ({"functions": WRITES, "nodes": ["n2"]}, 4),
         ({"functions": ["cas"]}, 4),
+        ({"functions": WRITES, "error": "conflict: lock held"}, 0),
+        ({"functions": WRITES, "error": "conflict: lock held"}, 4),
+        ({"functions": WRITES, "error": "deserialization failed", "share": 0.7}, 4),
         ({"functions": ["read"], "share": 0.7}, 4),
         ({}, 4),
     ],
@@ -180,6 +183,7 @@ def test_the_calls_of_a_driver_decide_alone(tmp_path, writes, outcome):
         (ESTIMATED, NEVER, HANGS, "violation"),
         (ESTIMATED, 40, "unavailable", "valid"),
         (ESTIMATED, NEVER, "exit: the client program ended with status 1", "untested"),
+        (ESTIMATED, 40, "exit: the client program ended with status 1", "valid"),
         (DEFAULT, NEVER, "unavailable", "untested"),
         (DECLARED, 40, "unavailable", "violation"),
         (Lifecycle(recover_s=50), 40, "unavailable", "valid"),
@@ -293,3 +297,31 @@ def test_a_monitor_brings_its_own_events_probes_and_requirements(tmp_path, monke
 def test_a_set_limit_is_waited_for_only_once(tmp_path):
     finished = run_service(Service(failing(), DECLARED), tmp_path, after_s=0)
     assert 19 < waited_s(finished) < 40
+
+
+@pytest.mark.parametrize(
+    ("error", "exits_until_s", "expected"),
+    [
+        pytest.param(failing(WRITES), 4, [], id="the exits have ended"),
+        pytest.param(failing(nodes=["n3"], share=0.7), NEVER, [], id="it serves between its exits"),
+        pytest.param(failing(nodes=["n3"]), NEVER, [("server-not-back", "n3")], id="it only listens"),
+    ],
+)
+def test_a_crash_loop_lasts_to_the_end_and_serves_nothing(tmp_path, error, exits_until_s, expected):
+    service = Service(error, exits_until_s={"n3": exits_until_s})
+    service.is_up = lambda node: True
+    finished = run_service(service, tmp_path, after_s=0.1)
+    assert blamed(finished) == expected
+    assert finished.result.outcome != "valid"
+
+
+@pytest.mark.parametrize("absent", [[], ["n2", "n3"]], ids=str)
+def test_no_node_is_blamed_for_a_missing_quorum(tmp_path, absent):
+    service = Service(failing(error="no quorum"), ESTIMATED, ready_s=dict.fromkeys(absent, NEVER))
+    assert blamed(run_service(service, tmp_path)) == [("server-not-back", node) for node in absent]
+
+
+@pytest.mark.parametrize(("until_s", "expected"), [(4, set()), (8, {("no-recovery", "n3")})])
+def test_a_declared_limit_applies_to_each_node(tmp_path, until_s, expected):
+    service = Service(failing(nodes=["n3"], until_s=until_s), Lifecycle(recover_s=5))
+    assert set(blamed(run_service(service, tmp_path, after_s=10, concurrency=5))) == expected
