@@ -17,6 +17,7 @@ from splitbrain.harness.environments.linux.node_image import disk_tool, sync_fau
 from splitbrain.harness.environments.linux.traced_disks import Result, TracedDisks
 from splitbrain.harness.environments.linux.volume import Volume, why_no_loop_device
 from splitbrain.harness.environments.local.node import LocalNode
+from splitbrain.harness.environments.local.threads import run_to_completion
 from splitbrain.harness.environments.traced_files import AskTracer
 
 ONLY_ON_DOCKER: Final = ("disk full", "disk read-only", "disk slow", "disk hung")
@@ -60,9 +61,4 @@ class LocalDisks(TracedDisks):
         return (await self._run_blocking(partial(commands.check, command, timeout_s=TOOL_S))).strip()
 
     async def _run_blocking(self, function: Callable[[], Result]) -> Result:
-        running = asyncio.ensure_future(asyncio.to_thread(function))
-        try:
-            return await asyncio.shield(running)
-        except asyncio.CancelledError:
-            await asyncio.wait([running])  # or it could mount the disk again after the clean-up
-            raise
+        return await run_to_completion(function)

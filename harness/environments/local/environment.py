@@ -41,6 +41,7 @@ from splitbrain.harness.environments.local.namespaces import (
     why_no_namespaces,
 )
 from splitbrain.harness.environments.local.node import LocalNode, require_installed
+from splitbrain.harness.environments.local.threads import run_to_completion
 from splitbrain.harness.environments.server import read_tail
 from splitbrain.harness.environments.supervised import NodeProcesses, SupervisedCluster, start_nodes
 from splitbrain.harness.environments.traced_files import TracedFiles, why_no_tracing
@@ -129,7 +130,7 @@ class LocalEnvironment(Environment):
             if not self.no_net:
                 namespaces = NodeNamespaces(run_id, nodes, folder)
                 stack.callback(namespaces.down)
-                await asyncio.to_thread(namespaces.up, ledger)
+                await run_to_completion(namespaces.up, ledger)
                 namespaces.listen()
                 threads = stack.enter_context(ThreadPoolExecutor(thread_name_prefix="namespaces"))
                 net = IptablesNet(make_control(namespaces, threads), tuple(system.ports.values()))
@@ -148,7 +149,7 @@ class LocalEnvironment(Environment):
             faketime = None
             if "clocks" in self.needs and self.preloads_clocks(options):
                 faketime = LocalFaketimeClocks(local_nodes, folder)
-                await asyncio.to_thread(faketime.preload)
+                await run_to_completion(faketime.preload)
             members = await stack.enter_async_context(start_nodes(list(local_nodes.values())))
 
             # Attach the fault interfaces that the plan needs.
@@ -160,7 +161,7 @@ class LocalEnvironment(Environment):
             if faketime is not None:
                 cluster.clocks = faketime
             elif "clocks" in self.needs:
-                code = await asyncio.to_thread(compile_clock_functions, folder)
+                code = await run_to_completion(compile_clock_functions, folder)
                 clocks = LocalClocks(local_nodes, code)
                 cluster.clocks = clocks
                 follower = asyncio.create_task(clocks.follow_new_processes())
