@@ -2,7 +2,9 @@
 
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.cli import main
+from splitbrain.harness.judging import early_proofs
 from splitbrain.reports.ci.markdown import render_markdown
 from splitbrain.reports.story.guarantees import list_guarantee_rows
 from tests.support.recorded_runs import RECORDINGS, analyze, copy_recording, format_findings, read_table
@@ -37,3 +39,12 @@ def test_the_row_of_an_unclear_anomaly_is_inconclusive_beside_a_violation(tmp_pa
 
 def test_every_recording_has_a_row():
     assert {path.name for path in RECORDINGS.iterdir() if path.is_dir()} == set(TABLE)
+
+
+def test_a_campaign_does_not_pass_if_the_budget_ends_before_the_early_check(tmp_path, monkeypatch):
+    def run_out(*_arguments):
+        monkeypatch.setattr(Budget, "spent", lambda _self: True)
+
+    monkeypatch.setattr(early_proofs, "find_violation", run_out)
+    result = analyze(copy_recording("local-read-before-partition", tmp_path))
+    assert result.for_campaigns.outcome == "inconclusive"
