@@ -187,7 +187,7 @@ class WorkerContext:
                 return interruption.finished
             if not replaces_run(finished):
                 return finished
-            aside.write("plan.json", test.plan.to_json())
+            aside.write_plan(test.plan)
             _replace_siblings(aside.path)
             return replace(finished, run=self.run)
 

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from splitbrain.archive.store import create_run
+from splitbrain.archive.store import create_run, open_run
 from splitbrain.harness.campaigns import worker
 from splitbrain.harness.campaigns.cases import WorkerContext
 from splitbrain.harness.campaigns.hunt import liveness, rounds
@@ -59,7 +59,7 @@ def test_a_hang_that_reproduces_is_kept_as_a_violation_of_a_declared_limit(hunt,
     assert [(broken.anomaly, broken.guarantee) for broken in result.facts.broken] == [(anomaly, "liveness")]
     tried = " ".join(read_story(result.run).tried)
     assert all(words in tried for words in ("chose --recovery-limit 225", "It reproduced", "without faults served"))
-    _, checked = read_and_judge(build_test(result.run.plan(), Service()), result.run.path)
+    _, checked = read_and_judge(build_test(open_run(result.run.path).plan(), Service()), result.run.path)
     assert checked.outcome == result.outcome == "violation"
     stored = store_run(tmp_path / "client", Round(name="hunt", plan=PLAN), replace(result, run=None))
     assert stored.plan().options["recovery_limit"] == 225
