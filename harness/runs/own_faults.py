@@ -211,7 +211,8 @@ class CommandFault:
             healed = [node for node in nodes if self._fill(own.lift, [node]) == [lift]]
             proofs = self._fill(own.prove, healed) if own.prove else []
             texts = {"lift": lift} | {f"prove {number}": proof for number, proof in enumerate(proofs)}
-            remedy = f"cd {shlex.quote(folder)} && {lift}"
+            is_list = any(separator in lift for separator in (";", "\n", "||"))  # `&&` would guard only its first part
+            remedy = f"cd {shlex.quote(folder)} && " + (f"({lift}\n)" if is_list else lift)
             yield LedgerEntry("fault", self._context.kind, remedy, details, texts, variables)
 
 

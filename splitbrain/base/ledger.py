@@ -124,8 +124,8 @@ class Change:
                     if _fingerprint(name) != fingerprint:
                         raise InfrastructureError(f"the variable ${name} is not as it was during the run.")
                 was_in_effect: bool = resolve_name(UNDO_FUNCTIONS[self.entry.kind])(self.entry)
-            except (SplitbrainError, OSError) as error:
-                self.mark_failed(str(error))
+            except Exception as error:  # a damaged entry must not keep the others from being undone
+                self.mark_failed(str(error) if isinstance(error, SplitbrainError | OSError) else repr(error))
                 raise UndoError(self.failure) from error
             self.mark_undone()
             return was_in_effect
@@ -412,12 +412,24 @@ def _is_abandoned(file: IO[bytes]) -> bool:
 
 
 def _read_changes(file: IO[bytes]) -> Iterator[Change]:
-    """Skip the lines that are not valid: a removed entry, or a torn one, whose change was never made."""
+    """Skip removed entries, and a torn last one, whose change was never made."""
     offset = 0
     for line in file.read().splitlines(keepends=True):
-        with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError):
-            yield Change(msgspec.json.decode(line, type=LedgerEntry), file, offset)
+        entry = _decode_entry(line)
+        if entry is None and line.endswith(b"\n") and line.strip() and not line.startswith(b"#"):
+            text = output.escape_line(line.decode(errors="replace").strip())
+            entry = LedgerEntry(MANUAL, "a change whose undo entry cannot be read", f"follow the entry by hand: {text}")
+        if entry is not None:
+            yield Change(entry, file, offset)
         offset += len(line)
+
+
+def _decode_entry(line: bytes) -> LedgerEntry | None:
+    try:
+        entry = msgspec.json.decode(line, type=LedgerEntry)
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        return None
+    return entry if entry.kind in (*UNDO_FUNCTIONS, MANUAL) else None
 
 
 @contextlib.contextmanager

@@ -115,9 +115,27 @@ def test_only_resources_with_our_prefix_are_removed(
 
 def test_a_torn_ledger_is_discarded(ledgers: Path) -> None:
     plant_ledger(ledgers, name="torn-00.jsonl").write_bytes(b'{"kind":"fol')
-    plant_ledger(ledgers, name="torn-01.jsonl").write_bytes(b'{"kind":"folder","name":"\xa8"}\n')
     assert remove_leftovers() == []
     assert list(ledgers.iterdir()) == []
+
+
+@pytest.mark.parametrize("line", [b'{"kind";"fault","remedy":"heal"}', b'{"kind":"?","name":"heal"}', b'{"\xa8heal"}'])
+def test_a_damaged_entry_stays_until_the_user_has_seen_it(ledgers: Path, line: bytes) -> None:
+    plant_ledger(ledgers).write_bytes(line + b"\n")
+    assert len(ledger.list_leftovers()) == 1
+    reported: list[str] = []
+    assert not list(ledger.undo_leftovers(lambda _change: True, report_manual=reported.append))
+    assert "heal" in reported[0]
+    assert list(ledgers.iterdir()) == []
+
+
+def test_an_entry_without_its_details_does_not_stop_the_cleanup(ledgers: Path, tmp_path: Path) -> None:
+    folder = tmp_path / "splitbrain-run-00000000"
+    folder.mkdir()
+    plant_ledger(ledgers, LedgerEntry("fault", "drain"), LedgerEntry("folder", str(folder)))
+    with pytest.raises(InfrastructureError, match="Cannot undo fault drain"):
+        remove_leftovers()
+    assert not folder.exists()
 
 
 def test_no_folder_is_created_if_its_entry_does_not_fit_on_the_disk(tmp_path: Path) -> None:
