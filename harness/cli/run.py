@@ -176,5 +176,6 @@ def _run_and_keep(test: Test, store: Path, *, quiet: bool, twice: bool) -> KeptR
         if finished.result.outcome == "violation":
             shutdown.exit_code = finished.result.exit_code
         finished = replace(finished, history=None)  # the reports read it again, and it may be huge
-        begin_phase("report")
-        return keep(finished, store)
+        with shutdown.deferring_interrupt():
+            begin_phase("report")
+            return keep(finished, store)

@@ -130,3 +130,26 @@ def sigterm_as_ctrl_c() -> Iterator[None]:
     finally:
         for number, handler in previous_handlers.items():
             signal.signal(number, handler)
+
+
+@contextmanager
+def deferring_interrupt() -> Iterator[None]:
+    """Raise the first Ctrl-C or SIGTERM only after the block. A second one, and the watchdog, still end it."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    was_interrupted = False
+
+    def defer(_number: int, _frame: FrameType | None) -> None:
+        nonlocal was_interrupted
+        if was_interrupted:
+            raise KeyboardInterrupt
+        was_interrupted = True
+
+    previous_handler = signal.signal(signal.SIGINT, defer)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, previous_handler)
+    if was_interrupted:
+        raise KeyboardInterrupt

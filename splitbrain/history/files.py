@@ -127,9 +127,12 @@ def size_of(path: Path) -> int:
 
 
 def digest_of(path: Path) -> str:
-    """Return the SHA-256 of the uncompressed history, in hex."""
-    with open_history(path) as file:
-        return hashlib.file_digest(cast(io.BufferedReader, file), "sha256").hexdigest()
+    """Return the SHA-256 of the uncompressed history, in hex. Raises `HistoryError` if it cannot be read."""
+    try:
+        with open_history(path) as file:
+            return hashlib.file_digest(cast(io.BufferedReader, file), "sha256").hexdigest()
+    except OSError as error:
+        raise HistoryError(f"{path}: cannot be read: {error.strerror}.") from error
 
 
 def pack(path: Path) -> bytes:
