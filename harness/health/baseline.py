@@ -37,14 +37,18 @@ LIKELY_SCORE: Final = 2.0
 """The score that suffices if nothing points to a problem: 7 successes in a row."""
 DEGRADED_FAILURES: Final = 10
 """This many failures in a row, or a mix with the same score, show that a rate is degraded."""
+FAILURES_MIN: Final = 3
+"""Fewer failures show nothing, even without a success."""
+ABORTS_FACTOR: Final = 5
+"""By chance, a run of aborts is hardly this many times as long as the longest before it."""
 NOTICEABLE_SCORE: Final = 1.5
 """Failures that cost less, such as two with a perfect baseline, do not prolong a time to recover."""
 UNOBSERVED_S_MAX: Final = 1.0
 """If nothing was tried for longer before the first success, it is unknown when the recovery came."""
-REJECTION: Final = re.compile("mismatch|insufficient|absent|overflow|too-large|http-409", re.IGNORECASE)
+REJECTION: Final = re.compile("mismatch|insufficient|absent|overflow|too-large", re.IGNORECASE)
 """Matches the start of an error that the stored data explains."""
 ABORT: Final = re.compile(
-    r"^(?:abort|conflict)|\b(?:40001\b|40P01\b|deadlock|could not serialize|serialization|write ?conflict)",
+    r"^(?:abort|conflict|http-409)|\b(?:40001\b|40P01\b|deadlock|could not serialize|serialization|write ?conflict)",
     re.IGNORECASE,
 )
 """Matches an error that concurrent operations explain."""
@@ -63,6 +67,11 @@ class Attempt(NamedTuple):
     def node(self) -> str | None:
         """The node that was asked, or else the one that responded."""
         return self.invocation.node or self.completion.node
+
+    @property
+    def has_committed(self) -> bool:
+        """Whether it was served, and not aborted."""
+        return self.is_served and not is_abort(self.completion)
 
 
 @dataclass(frozen=True)
@@ -158,13 +167,11 @@ def collect_series(events: Iterable[Op]) -> dict[Access, list[Series]]:
     """Group the reads and the writes of a history by operation. One that was never served has no series."""
     attempts: dict[tuple[Access, str], list[Attempt]] = defaultdict(list)
     invocations: dict[int | str, Op] = {}
-    first_fault = last_heal = math.inf
+    first_fault = math.inf
     for op in events:
         if op.process == NEMESIS:
             if op.f.startswith("start-"):
                 first_fault = min(first_fault, op.index)
-            elif op.f.startswith("stop-"):
-                last_heal = op.index
         elif op.type == "invoke":
             invocations[op.process] = op
         elif (invocation := invocations.pop(op.process, None)) and (access := _find_access(invocation)):
@@ -173,17 +180,26 @@ def collect_series(events: Iterable[Op]) -> dict[Access, list[Series]]:
 
     series: dict[Access, list[Series]] = {access: [] for access in ACCESSES}
     for (access, _), group in attempts.items():
-        if any(attempt.is_served and not is_abort(attempt.completion) for attempt in group):
-            series[access].append(_build_series(_discount_final_aborts(group, last_heal), first_fault))
+        if any(attempt.has_committed for attempt in group):
+            series[access].append(_build_series(_discount_final_aborts(group), first_fault))
     return series
 
 
-def _discount_final_aborts(attempts: list[Attempt], last_heal: float) -> list[Attempt]:
-    """Count the aborts after the event `last_heal` as failures, if there are many and nothing has committed since."""
-    completions = [attempt.completion for attempt in attempts if attempt.invocation.index > last_heal]
-    if len(completions) < DEGRADED_FAILURES or len(list_failures(completions)) < len(completions):
+def _discount_final_aborts(attempts: list[Attempt]) -> list[Attempt]:
+    """Count the aborts after the last commit as failures, if they are far more than between any earlier commits."""
+    aborts = 0
+    aborts_max = 0
+    end = 0
+    for position, attempt in enumerate(attempts, 1):
+        if attempt.has_committed:
+            aborts_max = max(aborts_max, aborts)
+            aborts = 0
+            end = position
+        elif attempt.is_served:
+            aborts += 1
+    if aborts < DEGRADED_FAILURES + ABORTS_FACTOR * aborts_max:
         return attempts
-    return [each._replace(is_served=False) if each.invocation.index > last_heal else each for each in attempts]
+    return attempts[:end] + [attempt._replace(is_served=False) for attempt in attempts[end:]]
 
 
 def _find_access(invocation: Op) -> Access | None:
@@ -231,7 +247,7 @@ def measure_recovery(series: Sequence[Series], healed_s: float, until_s: float) 
     degraded_until_s = healed_s
     is_still_degraded = False
     for each in series:
-        own = each.between(healed_s, until_s)
+        own = skip_reconnects(each.between(healed_s, until_s), healed_s)
         attempts += own
         if last := each.find_last_degraded(own):
             degraded_until_s = max(degraded_until_s, last.invoked_s)
@@ -248,6 +264,31 @@ def measure_recovery(series: Sequence[Series], healed_s: float, until_s: float) 
     if not is_exact and seconds < UNOBSERVED_S_MAX and all(attempt.is_served for attempt in attempts):
         return None
     return RecoveryTime(seconds, have_recovered=is_exact and not is_still_degraded)
+
+
+def skip_reconnects(attempts: Sequence[Attempt], healed_s: float) -> list[Attempt]:
+    """Drop the failures of connections that broke while they were idle.
+
+    These come right after a pause, and a success follows at once. They do not show an outage during the pause.
+    """
+    kept: list[Attempt] = []
+    failures: list[Attempt] = []
+    busy_until_s = healed_s
+    resumed_s = -math.inf
+    for attempt in attempts:
+        is_after_pause = attempt.invoked_s > busy_until_s + UNOBSERVED_S_MAX
+        if is_after_pause or attempt.invoked_s > resumed_s + UNOBSERVED_S_MAX:
+            kept += failures
+            failures = []
+        if is_after_pause:
+            resumed_s = attempt.invoked_s
+        busy_until_s = max(busy_until_s, attempt.completed_s)
+        if attempt.is_served:
+            kept.append(attempt)
+            failures = []
+        else:
+            failures.append(attempt)
+    return kept + failures
 
 
 def skip_outage(attempts: Sequence[Attempt]) -> Sequence[Attempt]:

@@ -104,9 +104,8 @@ def find_recovery_exemption(
     if down and (node in (CLUSTER, *down) or lacks_quorum):
         return f"{join_words(down)} may stay down after the faults"
     if probe == "writes":
-        # A custom fault declares damage only so that servers may exit. Its `lift` is to undo all of it.
         for fault in faults:
-            if fault.facts.damage != "none" and fault.kind not in plan.list_own_faults():
+            if fault.facts.damage in ("until restarted", "permanent"):
                 return f"a cluster may turn read-only after {fault.id}"
     return ""
 
@@ -277,6 +276,18 @@ def _note_recovery_after_workload(run: RecordedRun) -> Iterator[Gap]:
             yield Gap(detail, is_tolerated=True, caveat=f"{each.access} recovered only after the workload")
 
 
+def _note_untested_limit(run: RecordedRun) -> Iterator[Gap]:
+    """Nothing may be written between the main phase and the final reads, and a declared limit can expire then."""
+    if run.servers is None or run.servers.recovery.kind != "set" or not run.faults or not _has_passed("writes", run):
+        return
+    limit = run.servers.recovery
+    last_times = [each for each in run.recovery_times if each.is_last and each.access == "writes"]
+    is_decided = any(each.was_seen or each.seconds > limit.seconds for each in last_times)
+    if not is_decided and any(each.probe == "writes" and each.waited_s > limit.seconds for each in run.probes):
+        detail = f"Writes recovered, but nothing shows that they did within {limit.seconds:g} s: too few were tried."
+        yield Gap(detail, is_tolerated=True, caveat="the recovery limit was not tested for writes")
+
+
 def _has_passed(probe: str, run: RecordedRun) -> bool:
     results = [result for result in run.probes if result.probe == probe]
     return bool(results) and all(result.has_passed for result in results)
@@ -355,6 +366,7 @@ RECOVERED: Final = Requirement(
         _need_final_reads,
         _need_responsive_nodes,
         _note_recovery_after_workload,
+        _note_untested_limit,
     ),
     describe=_describe_recovery,
 )

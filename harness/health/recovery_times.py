@@ -10,11 +10,14 @@ from typing import NamedTuple
 from splitbrain.harness.health.baseline import (
     ACCESSES,
     DEGRADED_FAILURES,
+    FAILURES_MIN,
     Access,
+    Attempt,
     Series,
     collect_series,
     find_serving_nodes,
     measure_recovery,
+    skip_reconnects,
 )
 from splitbrain.history import History
 from splitbrain.history.faults import FaultWindow
@@ -82,13 +85,21 @@ def measure_absences(
     series = collect_series(history.events)[access]
     attempts = sorted((one for each in series for one in each.between(healed_s)), key=lambda one: one.invoked_s)
     for node in find_serving_nodes(series):
-        own = [attempt for attempt in attempts if attempt.node == node]
-        failed_s = [attempt.invoked_s for attempt in takewhile(lambda attempt: not attempt.is_served, own)]
+        own = skip_reconnects([attempt for attempt in attempts if attempt.node == node], healed_s)
+        failures = list(takewhile(lambda attempt: not attempt.is_served, own))
         probed_s = [each.failed_s for each in probes if (each.probe, each.node) == (access, node) and each.failed_s]
-        if own and len(failed_s) == len(own) and probed_s:
+        if own and len(failures) == len(own) and probed_s:
             yield node, max(probed_s) - healed_s
-        elif len(failed_s) >= DEGRADED_FAILURES:  # fewer may be the first use of broken connections
-            yield node, failed_s[-1] - healed_s
+        elif _show_outage(failures):
+            yield node, failures[-1].invoked_s - healed_s
+
+
+def _show_outage(failures: Sequence[Attempt]) -> bool:
+    """A few failures may each be the first use of a broken connection, unless clients waited most of the time."""
+    if len(failures) < FAILURES_MIN:
+        return False
+    waited_s = sum(attempt.completed_s - attempt.invoked_s for attempt in failures)
+    return len(failures) >= DEGRADED_FAILURES or 2 * waited_s >= failures[-1].completed_s - failures[0].invoked_s
 
 
 def collect_workload_series(history: History) -> dict[Access, list[Series]]:

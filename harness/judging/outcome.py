@@ -30,7 +30,7 @@ from splitbrain.history import History
 from splitbrain.history.circumstances import count_hits, list_circumstances
 from splitbrain.history.clock_readings import list_clock_readings
 from splitbrain.history.faults import FaultWindow
-from splitbrain.history.op import INTERRUPTED, READS_CUT, STOPPED
+from splitbrain.history.op import FINAL_READS, INTERRUPTED, READS_CUT, STOPPED
 from splitbrain.history.operations import FAIL, INFO, OK, Operations
 from splitbrain.history.servers import find_unready
 from splitbrain.plan import Plan
@@ -404,6 +404,8 @@ def _find_early_end(history: History) -> tuple[bool, str]:
         if isinstance(op.value, str) and op.value.startswith(STOPPED):
             return False, f"The run was stopped after {time_s:.1f} s: {op.value.removeprefix(STOPPED)}"
         return True, f"The run was interrupted after {time_s:.1f} s. The verdict covers the operations up to then."
+    if history.header.plan and all(op.f != FINAL_READS for op in history.fault_events):
+        return False, "The history ends before the final reads of its run. The verdict covers only this part."
     return False, ""
 
 

@@ -19,6 +19,7 @@ from typing import Final
 
 from splitbrain.harness.health.baseline import (
     DEGRADED_FAILURES,
+    FAILURES_MIN,
     LIKELY_SCORE,
     RECOVERED_SCORE,
     Access,
@@ -26,7 +27,6 @@ from splitbrain.harness.health.baseline import (
     Series,
     collect_series,
     find_serving_nodes,
-    is_abort,
     is_served,
     list_failures,
     skip_outage,
@@ -35,15 +35,13 @@ from splitbrain.harness.runs.recovery import FinalAnswerError, NoAnswerError, Pr
 from splitbrain.history.answers import MALFORMED
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.functions import list_steps
-from splitbrain.history.op import Op
+from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.history.servers import CLUSTER
 
 CLIENT_ERRORS: Final = ("exit:", "client:", "no-client:", "starting:", MALFORMED)
 """Errors of a client program. They say nothing about the server."""
 REPEATED_MAX: Final = 50
 """How many of the latest operations are sent again, in turn."""
-FAILURES_MIN: Final = 3
-"""Fewer failures show nothing, even without a success."""
 FAILING_TRIAL_S: Final = 2.0
 TRIAL_S: Final = 20.0
 """A trial whose score is negative ends after the first of these times, and any trial after the second."""
@@ -77,12 +75,14 @@ class _ServiceProbe(Probe):
             return []
         if not self.may_send:
             was_served = any(skip_outage(series.between(self._healed_s)) for series in self._series)
-            return [CLUSTER] if was_served or any(map(self._list_degraded, self._series)) else []
+            if any(map(self._list_degraded, self._series)):
+                return [CLUSTER]
+            return list(dict.fromkeys([CLUSTER, *self._nodes])) if was_served else []
         return self._nodes
 
     async def ask(self, node: str) -> str:
         if not self.may_send:
-            self._require_recovery_in_history()
+            self._require_recovery_in_history(node)
             return ""
         suspects = [series for series in self._series if series.rate_at_end(series.attempts) == "degraded"]
         needed = RECOVERED_SCORE if suspects or node in self._failed_nodes else LIKELY_SCORE
@@ -102,15 +102,16 @@ class _ServiceProbe(Probe):
     def _has_recovered_in_history(self, series: Series, node: str) -> bool:
         attempts = series.between(self._healed_s)
         own = [attempt for attempt in attempts if node in (CLUSTER, attempt.node)]
-        if all(is_abort(attempt.completion) for attempt in own if attempt.is_served):
+        if not any(attempt.has_committed for attempt in own[-DEGRADED_FAILURES:]):
             return False
         # A timeout names no node, so the attempts of all nodes count too.
         return series.rate_at_end(attempts) == series.rate_at_end(own) == "recovered" and own[-1].is_served
 
-    def _require_recovery_in_history(self) -> None:
+    def _require_recovery_in_history(self, node: str) -> None:
         limit_s = self.run.test.system.lifecycle.recovery.seconds
         for series in self._series:
-            if degraded := self._list_degraded(series):
+            degraded = self._list_degraded(series) if node == CLUSTER else self._list_last_failures(series, node)
+            if degraded:
                 problem = series.describe_drop([attempt.completion for attempt in degraded])
                 had_its_time = degraded[-1].invoked_s - self._healed_s > limit_s
                 raise FinalAnswerError(problem, "timed out" if had_its_time else "abandoned")
@@ -127,6 +128,14 @@ class _ServiceProbe(Probe):
             return attempts if len(attempts) >= FAILURES_MIN else []
         patience_s = max(OUTAGE_S_MIN, self.run.test.system.lifecycle.recovery.seconds)
         return attempts if len(attempts) >= DEGRADED_FAILURES and self._measure_tried_s(attempts) >= patience_s else []
+
+    def _list_last_failures(self, series: Series, node: str) -> Sequence[Attempt]:
+        """Return the attempts which show that a node failed after the wait for recovery; [] if there are too few."""
+        recovered_s = next(op.time or 0 for op in self.run.recorder.events if op.f == FINAL_READS) / 1e9
+        own = [attempt for attempt in series.between(recovered_s) if attempt.node == node]
+        if served := skip_outage(own):
+            return served if series.rate_at_end(served) == "degraded" else []
+        return own if len(own) >= FAILURES_MIN else []
 
     def _has_one_node_served(self, attempts: Sequence[Attempt]) -> bool:
         """Whether the failures are only those of followers, which did not serve before the faults either."""

@@ -23,6 +23,8 @@ from splitbrain.workloads.register import WORKLOAD
 NEVER = math.inf
 NODES = ("n1", "n2", "n3")
 HANGS = "hangs"
+TIMES_OUT = "timeout"
+"""Unlike with HANGS, the client gives up by itself, and names its node."""
 
 
 def now_s():
@@ -104,6 +106,8 @@ class _Client:
         if error := service.error(op, node, service.seconds):
             if error == HANGS:
                 await asyncio.Event().wait()
+            if error == TIMES_OUT:
+                await asyncio.sleep(1.5)
             return op.fail(error, node=node)
         current = service.values.get(op.key)
         if op.f == "read":

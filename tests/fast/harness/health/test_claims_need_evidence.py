@@ -118,6 +118,17 @@ def leave_a_replica_behind(copy):
     copy.observation("audit").update(state="behind", behind=["n2"], differences=[difference])
 
 
+def let_the_limit_expire_without_a_write(copy):
+    copy.servers["recovery"].update(kind="set", seconds=3)
+    invocations = {}
+    for event in copy.events:
+        if "type" not in event:
+            invocations[event["process"]] = event
+        elif event["process"] != NEMESIS and event["time"] > 5e9:
+            event["index"] = invocations[event["process"]]["index"] = None
+    copy.remove(lambda event: event["index"] is None and event["f"] == "write")
+
+
 def refuse_all_reads(copy):
     refuse(answer for answer in copy.answers(final=False) if answer["f"] == "read")
 
@@ -235,6 +246,7 @@ DAMAGES = {
     "_need_final_reads": lambda copy: refuse(copy.answers(final=True)),
     "_need_responsive_nodes": keep_the_cluster_unhealthy,
     "_note_recovery_after_workload": accept_writes_only_after_the_workload,
+    "_note_untested_limit": let_the_limit_expire_without_a_write,
     "_need_equal_replicas": leave_a_replica_behind,
     "_need_watched_servers": lose_track_of_a_server,
     "_need_passed_probes": never_accept_writes_again,

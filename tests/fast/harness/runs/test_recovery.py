@@ -18,7 +18,7 @@ from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Thresholds
 from splitbrain.verdicts.result import Gap
 from splitbrain.workloads.register import WORKLOAD
-from tests.support.scripted_service import HANGS, NEVER, NODES, Service, run_service
+from tests.support.scripted_service import HANGS, NEVER, NODES, TIMES_OUT, Service, run_service
 
 DEFAULT = Lifecycle()
 ESTIMATED = Lifecycle(start_s=60, recover_s=15, are_estimates=True)
@@ -26,11 +26,11 @@ DECLARED = Lifecycle(recover_s=20)
 WRITES = ("write", "cas")
 
 
-def failing(functions=(*WRITES, "read"), nodes=NODES, *, share=1.0, until_s=NEVER, error="standby", seed=1):
+def failing(functions=(*WRITES, "read"), nodes=NODES, *, share=1.0, from_s=0, until_s=NEVER, error="standby", seed=1):
     dice = random.Random(seed)
 
     def find_error(op, node, seconds):
-        return op.f in functions and node in nodes and 0 <= seconds < until_s and dice.random() < share and error
+        return op.f in functions and node in nodes and from_s <= seconds < until_s and dice.random() < share and error
 
     return find_error
 
@@ -67,6 +67,7 @@ def test_a_healthy_service_is_valid_at_once(tmp_path, after_s):
         ({"functions": ["cas"]}, 4),
         ({"functions": WRITES, "error": "conflict: lock held"}, 0),
         ({"functions": WRITES, "error": "conflict: lock held"}, 4),
+        ({"functions": WRITES, "error": "http-409: locked", "from_s": 2}, 6),
         ({"functions": WRITES, "error": "deserialization failed", "share": 0.7}, 4),
         ({"functions": ["read"], "share": 0.7}, 4),
         ({}, 4),
@@ -143,9 +144,18 @@ def test_without_further_writes_only_a_long_outage_counts(tmp_path, monkeypatch,
 
 
 @pytest.mark.parametrize(
-    ("writes", "outcome"), [("-" * 5, "untested"), ("+--" * 10, "untested"), ("-" * 30 + "+", "valid"), ("", "valid")]
+    ("writes", "recover_s", "outcome"),
+    [
+        ("-" * 5, None, "untested"),
+        ("+--" * 10, None, "untested"),
+        pytest.param("++-" * 10, None, "untested", id="one node fails"),
+        ("-" * 30 + "+++", None, "valid"),
+        ("", None, "valid"),
+        pytest.param("---" + "+" * 30, 0.5, "valid", id="idle connections broke"),
+        ("-" * 120 + "+" * 30, 0.5, "violation"),
+    ],
 )
-def test_the_calls_of_a_driver_decide_alone(tmp_path, writes, outcome):
+def test_the_calls_of_a_driver_decide_alone(tmp_path, writes, recover_s, outcome):
     class Calls:
         value = 0
 
@@ -154,7 +164,7 @@ def test_the_calls_of_a_driver_decide_alone(tmp_path, writes, outcome):
                 await asyncio.sleep(0.01)
                 node = NODES[number % 3]
                 write = run.recorder.record(Op(process=0, f="write", key="k", value=len(run.recorder.events)))
-                run.recorder.record(write.ok(node=node) if served == "+" else write.fail("standby"))
+                run.recorder.record(write.ok(node=node) if served == "+" else write.fail("standby", node=node))
                 self.value = write.value if served == "+" else self.value
                 run.recorder.record(run.recorder.record(Op(process=0, f="read", key="k")).ok(self.value))
 
@@ -165,13 +175,14 @@ def test_the_calls_of_a_driver_decide_alone(tmp_path, writes, outcome):
             await self.call(run, "-")
 
         async def run_final_reads(self, run):
+            await asyncio.sleep(2)
             await self.call(run, writes)
             run.recorder.record(run.recorder.record(Op(process=0, f="read", key="k")).ok(self.value))
 
         def describe(self, run):
             return None
 
-    service = Service()
+    service = Service(lifecycle=Lifecycle(recover_s=recover_s))
     assert run_service(service, tmp_path, driver=Calls()).result.outcome == outcome
     assert service.values == {}
 
@@ -322,6 +333,14 @@ def test_no_node_is_blamed_for_a_missing_quorum(tmp_path, absent):
 
 
 @pytest.mark.parametrize(("until_s", "expected"), [(4, set()), (8, {("no-recovery", "n3")})])
-def test_a_declared_limit_applies_to_each_node(tmp_path, until_s, expected):
-    service = Service(failing(nodes=["n3"], until_s=until_s), Lifecycle(recover_s=5))
+@pytest.mark.parametrize("error", ["loading", TIMES_OUT])
+def test_a_declared_limit_applies_to_each_node(tmp_path, until_s, error, expected):
+    service = Service(failing(WRITES, ["n3"], until_s=until_s, error=error), Lifecycle(recover_s=5))
     assert set(blamed(run_service(service, tmp_path, after_s=10, concurrency=5))) == expected
+
+
+@pytest.mark.parametrize(("after_s", "is_tested"), [(0, False), (2, True)])
+def test_the_headline_says_if_a_limit_expired_while_nobody_wrote(tmp_path, after_s, is_tested):
+    finished = run_service(Service(lifecycle=Lifecycle(recover_s=3)), tmp_path, after_s=after_s, quiet_s=20)
+    finished.assert_valid()
+    assert ("was not tested for writes" not in finished.result.headline) == is_tested
