@@ -6,9 +6,9 @@ result.outcome
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -30,7 +30,7 @@ from splitbrain.harness.judging.early_proofs import find_early_violations
 from splitbrain.harness.judging.exemptions import CheckedRun
 from splitbrain.harness.judging.findings import breaks_guarantee, describe_unpromised, explain_symptoms, list_findings
 from splitbrain.harness.judging.verifying import verify_verdicts
-from splitbrain.harness.judging.without_reads import find_hidden_violations
+from splitbrain.harness.judging.without_reads import UndecidedError, find_hidden_violations
 from splitbrain.history import History
 from splitbrain.history.fault_effects import assess_faults
 from splitbrain.plan import Thresholds
@@ -39,6 +39,9 @@ from splitbrain.verdicts.verdict import Verdict
 
 if TYPE_CHECKING:
     from splitbrain.harness.judging.run_facts import RunFacts
+
+UNDECIDED: Final = "hidden-anomalies"
+"""The `Verdict.checker` of a further check that did not finish."""
 
 
 def judge(
@@ -153,8 +156,19 @@ def _check_again(
     """Add the bugs that exempted anomalies hide: those behind stale reads, and those from before an exemption."""
     if run.anomalies and run.promises is not None and not breaks_guarantee(run):
         hidden = find_hidden_violations(run.history, checkers, budget, compares_by_reading=compares_by_reading)
-        extended = replace(run, verdicts=(*run.verdicts, *hidden))
-        if breaks_guarantee(extended):
+        extended = _with_verdicts(run, hidden)
+        if breaks_guarantee(extended) or extended.verdicts[-1].checker == UNDECIDED:
             run = extended
     early = find_early_violations(run, checkers, budget, compares_by_reading=compares_by_reading)
-    return replace(run, verdicts=(*run.verdicts, *early))
+    return run if run.verdicts[-1].checker == UNDECIDED else _with_verdicts(run, early)
+
+
+def _with_verdicts(run: CheckedRun, further: Iterator[Verdict]) -> CheckedRun:
+    """Add the verdicts of further checks, and an unknown one if these do not finish."""
+    verdicts = list(run.verdicts)
+    try:
+        verdicts.extend(further)
+    except UndecidedError as error:
+        summary = f"The exempted anomalies may hide others: {error}."
+        verdicts.append(Verdict(checker=UNDECIDED, answer="unknown", summary=summary))
+    return replace(run, verdicts=tuple(verdicts))

@@ -7,7 +7,7 @@ nobody wrote, so a second pass puts such reads back.
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -37,36 +37,44 @@ CONFLICTING_UPDATES: Final = AnomalyKind(
 )
 
 
+class UndecidedError(Exception):
+    """A further check did not finish, so exempted anomalies may hide a bug. The message is a clause that says why."""
+
+
 def find_hidden_violations(
     history: History, checkers: Sequence[Checker], budget: Budget, *, compares_by_reading: bool
-) -> list[Verdict]:
-    """Return the violations that remain when the reads that may be stale are left out.
+) -> Iterator[Verdict]:
+    """Yield the violations that remain when the reads that may be stale are left out.
 
     If the system `compares_by_reading`, a compare-and-set that found another value counts as a read too.
     """
     suitable = [checker for checker in checkers if checker.info.judged in (("linearizability",), ("transactions",))]
     if not suitable:
-        return []
-    hidden = []
+        return
     updates = _remove_reads(history, compares_by_reading=compares_by_reading)
     if verdict := find_violation(updates, suitable, budget):
-        hidden.append(_label_as_updates(verdict))
+        yield _label_as_updates(verdict)
     if unsourced := _find_unsourced_reads(history):
         with_unsourced = _remove_reads(history, compares_by_reading=compares_by_reading, kept=unsourced)
         verdict = find_violation(with_unsourced, suitable, budget)
         if verdict is not None and (verdict := _keep_corruptions(verdict)):
-            hidden.append(verdict)
-    return hidden
+            yield verdict
 
 
 def find_violation(history: History, checkers: Sequence[Checker], budget: Budget) -> Verdict | None:
-    """Return the first violation that its verifier does not refute."""
+    """Return the first violation; None if there is none, or the history holds too little to show one.
+
+    Raises:
+        UndecidedError: The budget ran out, or the verifier refuted the violation.
+    """
     for checker in checkers:
         verdict = run_checker(history, checker, budget)
-        if verdict.answer != "invalid":
-            continue
-        problem, not_rechecked = recheck(history, verdict, checker, budget.limit_s(RECHECK_ENDS))
-        if not problem:
+        if verdict.answer == "unknown" and budget.spent():
+            raise UndecidedError("the budget ran out; raise --check-budget")
+        if verdict.answer == "invalid":
+            problem, not_rechecked = recheck(history, verdict, checker, budget.limit_s(RECHECK_ENDS))
+            if problem:
+                raise UndecidedError(f"a proof failed verification: {problem.rstrip('.')}")
             return msgspec.structs.replace(verdict, not_rechecked=not_rechecked)
     return None
 

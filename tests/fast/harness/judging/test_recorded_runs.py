@@ -4,9 +4,10 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.cli import main
-from splitbrain.harness.judging import early_proofs
+from splitbrain.harness.judging import without_reads
 from splitbrain.reports.ci.markdown import render_markdown
 from splitbrain.reports.story.guarantees import list_guarantee_rows
+from splitbrain.verdicts.verdict import Verdict
 from tests.support.recorded_runs import RECORDINGS, analyze, copy_recording, format_findings, read_table
 
 TABLE = read_table()
@@ -41,10 +42,16 @@ def test_every_recording_has_a_row():
     assert {path.name for path in RECORDINGS.iterdir() if path.is_dir()} == set(TABLE)
 
 
-def test_a_campaign_does_not_pass_if_the_budget_ends_before_the_early_check(tmp_path, monkeypatch):
+@pytest.mark.parametrize("name", ["local-read-before-partition", "follower-read-hides-conflicting-updates"])
+@pytest.mark.parametrize("obstacle", ["budget", "verifier"])
+def test_a_campaign_does_not_pass_if_a_further_check_is_undecided(tmp_path, monkeypatch, name, obstacle):
     def run_out(*_arguments):
         monkeypatch.setattr(Budget, "spent", lambda _self: True)
+        return Verdict(checker="linearizability", answer="unknown")
 
-    monkeypatch.setattr(early_proofs, "find_violation", run_out)
-    result = analyze(copy_recording("local-read-before-partition", tmp_path))
+    if obstacle == "budget":
+        monkeypatch.setattr(without_reads, "run_checker", run_out)
+    else:
+        monkeypatch.setattr(without_reads, "recheck", lambda *_arguments: ("it is wrong", ""))
+    result = analyze(copy_recording(name, tmp_path))
     assert result.for_campaigns.outcome == "inconclusive"
