@@ -45,7 +45,7 @@ NOTICEABLE_SCORE: Final = 1.5
 """Failures that cost less, such as two with a perfect baseline, do not prolong a time to recover."""
 UNOBSERVED_S_MAX: Final = 1.0
 """If nothing was tried for longer before the first success, it is unknown when the recovery came."""
-REJECTION: Final = re.compile("mismatch|insufficient|absent|overflow|too-large", re.IGNORECASE)
+REJECTION: Final = re.compile("mismatch|insufficient(?:$|:|.funds|.balance)|absent|overflow|too-large", re.IGNORECASE)
 """Matches the start of an error that the stored data explains."""
 ABORT: Final = re.compile(
     r"^(?:abort|conflict|http-409)|\b(?:40001\b|40P01\b|deadlock|could not serialize|serialization|write ?conflict)",
@@ -235,7 +235,10 @@ def find_serving_nodes(series: Sequence[Series]) -> list[str]:
 def measure_recovery(series: Sequence[Series], healed_s: float, until_s: float) -> RecoveryTime | None:
     """Measure the time from the end of a fault until all these operations are back at their baseline.
 
-    Time in which no client tried them counts only if they failed again afterwards.
+    Time in which no client tried them counts only if they failed again afterwards:
+
+        healed   fail   fail   (idle)   ├─ ok ─┤
+        ├──────────────┤                ├──────┤    the sum of both
 
     Args:
         until_s: When the next fault began.

@@ -96,7 +96,7 @@ def _lasting_damage(faults: Sequence[FaultWindow], _exits: Sequence[ServerExit])
 
 
 def _exits_under_healed_damage(faults: Sequence[FaultWindow], exits: Sequence[ServerExit]) -> Iterator[Exemption]:
-    """A server that is started on a repaired disk has not met the fault. One that rejoins a cluster is still in it."""
+    """A restart on a repaired disk ends the exemption; a restart to rejoin the cluster does not."""
     for fault in faults:
         damage = fault.facts.damage
         if damage in ("none", "permanent") or fault.stop_ns is None:

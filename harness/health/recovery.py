@@ -6,8 +6,10 @@ One table, `_rule_on`, applies to every required probe that never passed:
     it was abandoned before its time was up                            a gap: the run is untested
     the server is in a crash loop, and no peer is still starting       an anomaly
     a declared limit was exceeded                                      an anomaly
-    one node of a product stayed away far beyond our estimate          an anomaly
+    one node of a product is still down long after our estimate        an anomaly
     otherwise                                                          a gap
+
+A recovery that came only after a declared limit is an anomaly too. `RECOVERED` also requires complete final reads.
 """
 
 from __future__ import annotations
@@ -87,10 +89,10 @@ def _rule_on(result: ProbeResult, run: RecordedRun) -> Ruling:
         return "note"
     if result.ending == "abandoned":
         return "gap"
-    # A server may exit for as long as it misses a peer.
+    # A server may exit for as long as it cannot reach a peer.
     is_a_peer_starting = any(other.probe == LISTENS and other.ending == "timed out" for other in run.probes)
-    if result.ending == "crash loop" and not is_a_peer_starting:
-        return "anomaly"
+    if result.ending == "crash loop":
+        return "gap" if is_a_peer_starting else "anomaly"
     limit = run.servers.recovery
     return "anomaly" if limit.kind == "set" or (limit.kind == "estimate" and _is_absence(result, run)) else "gap"
 

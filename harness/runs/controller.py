@@ -2,7 +2,7 @@
 
     provision → set up → main → heal → recover → quiet → final reads → confirm → collect logs → tear down
 
-The controller knows phases, and no features: a driver sends the operations, monitors run beside it, and probes say
+The controller only sequences the phases: a driver sends the operations, monitors run beside it, and probes say
 when the cluster has recovered. It only records. `execute.py` analyzes the history afterwards, from the disk.
 
 Every phase has a deadline, and every resource is released in reverse order, however the run ends.
@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, closing
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -165,14 +165,13 @@ class Controller:
         await self.driver.run_final_reads(run)
 
     async def _close(self, run: Controls) -> None:
-        try:  # the history is closed before any wait, which a signal could cancel
-            with closing(run.recorder):
-                if self.interrupts.is_abandoned:
-                    _mark(run, INTERRUPTED, "the run was told to end at once")
-                run.servers.record(run.recorder)
-        finally:
-            await run.interpreter.close()
-            await run.nemesis.undo()
+        async with AsyncExitStack() as stack:
+            stack.push_async_callback(run.nemesis.undo)
+            stack.push_async_callback(run.interpreter.close)
+            stack.callback(run.recorder.close)  # before any wait, which a signal could cancel
+            if self.interrupts.is_abandoned:
+                _mark(run, INTERRUPTED, "the run was told to end at once")
+            run.servers.record(run.recorder)
         for problem in run.interpreter.problems:
             self.directory.log("problem", text=problem)
 

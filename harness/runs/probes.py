@@ -33,7 +33,7 @@ class Ready(Probe):
         try:
             await servers.wait_ready(self.run.test.settings, limit_s)
         except (InfrastructureError, OSError, TimeoutError) as error:
-            problem = str(error).rstrip(".") or f"it did not say why within {limit_s:g} s"
+            problem = str(error).rstrip(".") or f"the cluster was not ready within {limit_s:g} s"
             is_late = self.run.now_s() >= deadline_s
             if stopped := await servers.list_stopped():
                 problem += f". Servers: {', '.join(stopped)}"

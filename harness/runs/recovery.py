@@ -1,6 +1,11 @@
-"""The one loop that waits for a cluster after the last fault. It polls probes, and records what came of each.
+"""The one loop that waits for a cluster after the last fault. It polls probes, and records each result.
 
     heal ── recover: ready ── quiet: caught up, agrees ── final reads ── confirm: runs, listens, reads, writes, …
+
+    the recovery limit is   a probe of "confirm" is polled until
+    declared                that limit has passed, and one election time after the final reads
+    a product's estimate    `Lifecycle.grace_s` after the final reads
+    the default             the same, less the time without faults at the end of the main phase
 
 The loop only observes. `harness/health/recovery.py` decides what a probe that never passed means.
 """
@@ -143,6 +148,7 @@ class Recovery:
                     problem = await probe.ask(node)
             except TimeoutError:
                 problem = f"the probe {probe.name!r} got no response"
+                was_answered = False
             except NoAnswerError as error:
                 problem = str(error)
                 was_answered = False

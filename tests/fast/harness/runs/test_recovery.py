@@ -65,6 +65,8 @@ def test_a_healthy_service_is_valid_at_once(tmp_path, after_s):
         ({"functions": WRITES, "share": 0.5}, 4),
         ({"functions": WRITES, "nodes": ["n2"]}, 4),
         ({"functions": ["cas"]}, 4),
+        ({"functions": ["cas"]}, 0.5),
+        ({"functions": WRITES, "error": "insufficient replicas"}, 4),
         ({"functions": WRITES, "error": "conflict: lock held"}, 0),
         ({"functions": WRITES, "error": "conflict: lock held"}, 4),
         ({"functions": WRITES, "error": "http-409: locked", "from_s": 2}, 6),
@@ -136,11 +138,20 @@ def test_a_recovery_after_the_workload_is_valid_and_in_the_headline(tmp_path):
 
 
 @pytest.mark.parametrize(("after_s", "outcome"), [(3, "valid"), (20, "untested")])
-def test_without_further_writes_only_a_long_outage_counts(tmp_path, monkeypatch, after_s, outcome):
+@pytest.mark.parametrize("nodes", [NODES, ["n3"]], ids=str)
+def test_without_further_writes_only_a_long_outage_counts(tmp_path, monkeypatch, nodes, after_s, outcome):
     monkeypatch.setattr(type(WORKLOAD), "allows_further_writes", False)
-    finished = run_service(Service(failing(WRITES)), tmp_path, after_s=after_s)
+    finished = run_service(Service(failing(WRITES, nodes)), tmp_path, after_s=after_s)
     assert finished.result.outcome == outcome
     assert "healthy" not in recovery_claim(finished).shown
+
+
+def test_mismatches_alone_do_not_pass_the_probe(tmp_path):
+    def find_error(op, node, seconds):
+        return seconds >= 0 and op.f == "cas" and service.values.get(op.key) == op.value[0] and "read-only"
+
+    service = Service(find_error)
+    assert run_service(service, tmp_path, after_s=20).result.outcome == "untested"
 
 
 @pytest.mark.parametrize(
