@@ -487,14 +487,14 @@ class _GivenUrl(GivenClients):
         self.asks_for_roles = clients.tells_roles and not plan.has_roles
 
     async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
-        deadline_s = asyncio.get_running_loop().time() + timeout_s - CALL_S
+        deadline_s = asyncio.get_running_loop().time() + timeout_s
         try:
             self._clients.check_login()
         except Exception as error:  # a driver may raise anything
             raise PlanError(f"--client: the driver rejects the URL's parameters: {_describe(error)}.") from error
         await super().wait_ready(cluster, options, timeout_s)
         if self._clients.servers is None:
-            await self._clients.begin_run(cluster, options, deadline_s)
+            await self._clients.begin_run(cluster, options, deadline_s - CALL_S)
         else:
             await self._clients.wait_until_served(cluster, deadline_s)
 
