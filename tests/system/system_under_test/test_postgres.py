@@ -20,7 +20,8 @@ def run(folder: Path, capsys: pytest.CaptureFixture[str], *words: str) -> dict[s
 
 
 def test_transactions_are_serializable_under_faults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    faults = ("--nemesis", "partition,kill,pause", "--interval", "1", "--duration", "2", "--time-limit", "12")
+    # After a restart of the primary, its standbys take up to 5 s to reconnect. Nothing commits until then.
+    faults = ("--nemesis", "partition,kill,pause", "--interval", "3", "--duration", "1.5", "--time-limit", "18")
     result = run(tmp_path, capsys, "--workload", "txn", "--isolation", "serializable", *faults)
     assert result["outcome"] == "valid", result["reason"]
 
