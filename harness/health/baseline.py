@@ -272,19 +272,22 @@ def measure_recovery(series: Sequence[Series], healed_s: float, until_s: float) 
 def skip_reconnects(attempts: Sequence[Attempt], healed_s: float) -> list[Attempt]:
     """Drop the failures of connections that broke while they were idle.
 
-    These come right after a pause, and a success follows at once. They do not show an outage during the pause.
+    These come right after a pause, and a success follows within a second or a few attempts. They do not show an outage
+    during the pause.
     """
     kept: list[Attempt] = []
     failures: list[Attempt] = []
     busy_until_s = healed_s
-    resumed_s = -math.inf
-    for attempt in attempts:
+    resumed_s = resumed_at = -math.inf
+    for position, attempt in enumerate(attempts):
         is_after_pause = attempt.invoked_s > busy_until_s + UNOBSERVED_S_MAX
-        if is_after_pause or attempt.invoked_s > resumed_s + UNOBSERVED_S_MAX:
+        is_soon = attempt.invoked_s <= resumed_s + UNOBSERVED_S_MAX or position < resumed_at + DEGRADED_FAILURES
+        if is_after_pause or not is_soon:
             kept += failures
             failures = []
         if is_after_pause:
             resumed_s = attempt.invoked_s
+            resumed_at = position
         busy_until_s = max(busy_until_s, attempt.completed_s)
         if attempt.is_served:
             kept.append(attempt)

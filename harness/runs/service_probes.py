@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import nullcontext
+from functools import cached_property
 from itertools import count, cycle
 from typing import Final
 
@@ -37,8 +38,6 @@ REPEATED_MAX: Final = 50
 FAILING_TRIAL_S: Final = 2.0
 TRIAL_S: Final = 20.0
 """A trial whose score is negative ends after the first of these times, and any trial after the second."""
-FIRST_VALUE: Final = 901_000_000
-"""No workload writes such a number."""
 STORES_VALUE: Final = ("write", "put", "append", "add", "enqueue", "push", "send", "w")
 
 
@@ -54,10 +53,16 @@ class _ServiceProbe(Probe):
         self._limit_s = run.test.system.lifecycle.recovery.seconds
         self._recorded = RecordedService(run.recorder.events, self.name, limit_s=self._limit_s, is_driven=run.is_driven)
         self._nodes = [node for node in self._recorded.serving_nodes if node in run.cluster.called] or [CLUSTER]
-        self._values = count(FIRST_VALUE)
+        self._pause_s = min(1.0, len(self._nodes) / run.test.plan.rate)  # a service may throttle a higher rate
         self._failed_nodes: set[str] = set()
         # Concurrent writes could abort each other.
         self._turn = asyncio.Lock() if self.name == "writes" else nullcontext()
+
+    @cached_property
+    def _values(self) -> Iterator[int]:
+        """New numbers, just above the workload's. A service may reject duplicates, or much larger numbers."""
+        values = [attempt.invocation.value for series in self._recorded.series for attempt in series.attempts]
+        return count(_find_largest_number(values) + 1)
 
     def list_nodes(self) -> Sequence[str]:
         if self.may_send:
@@ -90,6 +95,8 @@ class _ServiceProbe(Probe):
             if degraded := self._recorded.list_degraded(series, node):
                 problem = series.describe_drop([attempt.completion for attempt in degraded])
                 had_its_time = degraded[-1].invoked_s - self._recorded.healed_s > self._limit_s
+                if self.run.is_driven and not had_its_time:
+                    problem += f"; the test must show successful {self.name} after `recover()`"
                 return FinalAnswerError(problem, "timed out" if had_its_time else "abandoned")
         return None
 
@@ -116,7 +123,6 @@ class _ServiceProbe(Probe):
         """Send operations until their success rate is decided or the trial's time is up. Return their completions."""
         run = self.run
         began_s = run.now_s()
-        pause_s = min(1.0, len(self._nodes) / run.test.plan.rate)  # a service may throttle a higher rate
         completions = []
         for attempt in cycle(reversed(series.attempts[-REPEATED_MAX:])):
             async with self._turn:
@@ -129,7 +135,7 @@ class _ServiceProbe(Probe):
             is_late = run.now_s() - began_s >= (FAILING_TRIAL_S if is_failing else TRIAL_S)
             if series.classify(score, needed) != "undecided" or is_late:
                 break
-            await asyncio.sleep(pause_s)
+            await asyncio.sleep(self._pause_s)
         return completions
 
     async def _send_again(self, invocation: Op, node: str) -> Op:
@@ -139,6 +145,7 @@ class _ServiceProbe(Probe):
             read = await clients.send(node, Op(f="read", key=op.key))
             if read.type == "ok" and isinstance(read.value, int):
                 op = Op(f="cas", key=op.key, value=[read.value, next(self._values)])
+            await asyncio.sleep(self._pause_s)
         return await clients.send(node, op)
 
 
@@ -163,7 +170,7 @@ def _score(series: Series, completions: Sequence[Op]) -> float:
 
 
 def _renew(invocation: Op, values: Iterator[int]) -> Op:
-    """Copy an operation, with new values for what it stores. A system may reject a duplicate."""
+    """Copy an operation, with new values for what it stores."""
     value = invocation.value
     if invocation.f == "txn":
         value = [
@@ -172,6 +179,12 @@ def _renew(invocation: Op, values: Iterator[int]) -> Op:
     elif _stores_number(invocation.f, value):
         value = next(values)
     return Op(f=invocation.f, key=invocation.key, value=value)
+
+
+def _find_largest_number(value: object) -> int:
+    if isinstance(value, list | tuple):
+        return max(map(_find_largest_number, value), default=0)
+    return value if isinstance(value, int) else 0
 
 
 def _stores_number(f: str, value: object) -> bool:

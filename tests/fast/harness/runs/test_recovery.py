@@ -146,6 +146,11 @@ def test_without_further_writes_only_a_long_outage_counts(tmp_path, monkeypatch,
     assert "healthy" not in recovery_claim(finished).shown
 
 
+def test_probes_write_values_like_those_of_the_workload(tmp_path):
+    service = Service(lambda op, node, seconds: op.f == "write" and op.value > 1000 and "http-422", DECLARED)
+    run_service(service, tmp_path, after_s=0).assert_valid()
+
+
 def test_mismatches_alone_do_not_pass_the_probe(tmp_path):
     def find_error(op, node, seconds):
         return seconds >= 0 and op.f == "cas" and service.values.get(op.key) == op.value[0] and "read-only"
