@@ -1,12 +1,31 @@
-"""Faults for results that a test builds by hand."""
+"""What a test may expect of the faults of a run on real nodes, however slow the machine is."""
 
+from __future__ import annotations
+
+from pathlib import Path
 from typing import Any
 
-from splitbrain.verdicts.fault_facts import find_facts
-from splitbrain.verdicts.result import FaultEvidence
+from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.reader import read_history
 
 
-def build_evidence(fault: str, kind: str, *values: Any, **fields: Any) -> FaultEvidence:
-    """Return a `FaultEvidence` that has the facts of its fault type, as in a run."""
-    fields.setdefault("facts", find_facts(kind))
-    return FaultEvidence(fault, kind, *values, **fields)
+def assert_faults_are_proven(result: dict[str, Any]) -> None:
+    """Every fault was injected and lifted with evidence, and the servers felt each kind.
+
+    It is luck whether the servers run into one particular fault: a cut may separate two followers that have nothing to
+    say to each other, and the time limit may end a fault as soon as it is in force.
+
+    Args:
+        result: What `run --json` printed.
+    """
+    windows = fault_windows(read_history(Path(result["run"])).fault_events)
+    assert any(fault["proven"] for fault in result["faults"]), result["faults"]
+    felt_kinds = {fault["kind"] for fault in result["faults"] if fault["proven"]}
+    for window, fault in zip(windows, result["faults"], strict=True):
+        assert window.injected_proven and window.lifted_proven, fault
+        assert fault["proven"] or window.is_unmet, fault
+        assert window.kind in felt_kinds or _is_cut_short(window, result), fault
+
+
+def _is_cut_short(window: FaultWindow, result: dict[str, Any]) -> bool:
+    return bool(window.lifting_ns / 1e9 >= result["plan"]["time_limit_s"])

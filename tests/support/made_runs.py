@@ -21,7 +21,7 @@ from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Counts, FaultEvidence, Result
 from splitbrain.verdicts.verdict import Anomaly, Answer, Outcome, Verdict
-from tests.support.fault_evidence import build_evidence
+from tests.support.made_evidence import build_evidence
 
 MS = 1_000_000
 SECOND = 1_000_000_000

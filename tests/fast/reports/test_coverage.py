@@ -21,7 +21,7 @@ from splitbrain.reports.terminal.coverage import (
 )
 from splitbrain.reports.terminal.report import print_verdict
 from splitbrain.verdicts.result import Claim, Counts, FaultHits, Gap, Result
-from tests.support.fault_evidence import build_evidence
+from tests.support.made_evidence import build_evidence
 
 HITS = {("kill", "leader", "steady"): 3, ("kill", "follower", "recovering"): 1}
 FAULT = build_evidence(

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start
-from tests.support.fault_evidence import build_evidence
+from tests.support.made_evidence import build_evidence
 from tests.support.two_programs import TwoPrograms
 
 

@@ -1,7 +1,7 @@
 """What a story says about a fault."""
 
 from splitbrain.reports.story.faults import describe_fault_start
-from tests.support.fault_evidence import build_evidence
+from tests.support.made_evidence import build_evidence
 
 
 def describe_power_failure(*phrases):

@@ -22,7 +22,7 @@ from splitbrain.reports.story.nodes import build_node_rows
 from splitbrain.reports.story.picture import draw_story
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.verdicts.result import FaultEvidence
-from tests.support.fault_evidence import build_evidence
+from tests.support.made_evidence import build_evidence
 from tests.support.made_runs import MS, SECOND
 
 

@@ -36,7 +36,7 @@ from splitbrain.system_under_test.leader_follower.system import EVENTS
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 from splitbrain.verdicts.anomalies import merge_symptoms
 from splitbrain.verdicts.result import FaultEvidence, Result
-from tests.support.fault_evidence import build_evidence
+from tests.support.made_evidence import build_evidence
 from tests.support.made_runs import MS, SECOND
 
 Operation = tuple[int, str, Any, Any, str]

@@ -19,7 +19,7 @@ from splitbrain.reports.story.picture import draw_run, draw_story
 from splitbrain.reports.story.structure import GuaranteeRow, LogLine, Moment, NodeRow, RoleSpan, StoryOperation
 from splitbrain.reports.terminal.report import LINES_MAX, format_story, print_verdict
 from splitbrain.verdicts.verdict import Outcome
-from tests.support.fault_evidence import build_evidence
+from tests.support.made_evidence import build_evidence
 from tests.support.made_runs import (
     MS,
     Counts,

@@ -297,6 +297,7 @@ for op in map(json.loads, sys.stdin):
     assert 100 < max(file.stat().st_size for file in tmp_path.glob("key-*")) <= len('""') + 3000
 
 
+@pytest.mark.torture
 def test_a_negative_limit_for_values_is_rejected(tmp_path: Path) -> None:
     program = tmp_path / "client.py"
     program.write_text(PROGRAM.replace('"operations":', '"value_bytes_max": -1, "operations":'))

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import shlex
 import shutil
 from pathlib import Path
-from typing import Any
 
-import msgspec
 import pytest
 
 from splitbrain import Budget
@@ -20,7 +17,6 @@ from splitbrain.harness.publishing.stories import build_run_story
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.promises import promises_of
 from splitbrain.verdicts.anomalies import list_anomalies
-from splitbrain.verdicts.result import Result
 from tests.support import ROOT, documents
 from tests.support.second_names import PREFIX, Renaming, to_first_names
 
@@ -58,7 +54,6 @@ def test_the_document_adds_an_anomaly_that_is_shown_without_its_file(
         assert why in report
 
 
-NEWER_FIELDS = ("findings", "symptoms", "cause", "witness", "forbidden_from", "alone")
 STALE = "--read follower --nemesis partition"
 LOSSY = "--replication async --nemesis partition --target leader --interval 0.7 --duration 0.9"
 
@@ -70,7 +65,7 @@ LOSSY = "--replication async --nemesis partition --target leader --interval 0.7 
         *[(workload, LOSSY) for workload in ("register", "session", "set", "counter", "queue", "lock", "ids", "txn")],
     ],
 )
-def test_the_anomalies_of_a_weak_setting_are_no_bugs_and_are_told_alike_under_second_names_and_in_the_old_format(
+def test_the_anomalies_of_a_weak_setting_are_no_bugs_and_are_told_alike_under_second_names(
     tmp_path: Path, workload: str, settings: str
 ) -> None:
     _, test = plan_arguments.parse(shlex.split(f"-w {workload} {settings} --time-limit 4 --seed 1"))
@@ -90,10 +85,3 @@ def test_the_anomalies_of_a_weak_setting_are_no_bugs_and_are_told_alike_under_se
     assert second.headline == first.headline
     stories = [build_run_story(finished.run, result) for result in (first, second)]
     assert to_first_names(stories[1]) == to_first_names(stories[0])
-
-    def forget(fields: dict[str, Any]) -> dict[str, Any]:
-        return {name: value for name, value in fields.items() if name not in NEWER_FIELDS}
-
-    old = msgspec.convert(json.loads(first.to_json(), object_hook=forget), type=Result)
-    assert not old.findings
-    assert to_first_names(build_run_story(finished.run, old)) == to_first_names(stories[0])

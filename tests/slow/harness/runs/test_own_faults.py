@@ -19,8 +19,8 @@ from splitbrain.plan import Plan
 from splitbrain.plan.plan import build_plan
 from splitbrain.plan.script import PlannedFault
 from splitbrain.reports.story.faults import describe_fault_start
-from tests.support.fault_evidence import build_evidence
 from tests.support.leftovers import remove_leftovers
+from tests.support.made_evidence import build_evidence
 
 MARK = {"inject": "touch {node}", "lift": "rm -f {node}", "prove": "test -e {node}"}
 RUNNING = {"system": "etcd", "on": "running", "options": {"addresses": "127.0.0.1:1,127.0.0.1:2"}}

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.support.fault_evidence import build_evidence
+from tests.support.made_evidence import build_evidence
 from tests.support.made_runs import (
     MS,
     History,

@@ -53,6 +53,7 @@ def test_a_row_of_the_table_holds_on_containers(tmp_path: Path, capsys: pytest.C
     assert (code, night["outcomes"]) == (0, {"valid": 1}), night["results"]
 
 
+@pytest.mark.torture
 def test_the_store_keeps_its_promises_under_faults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "night.toml").write_text(NIGHT)
     code = main(["nightly", str(tmp_path / "night.toml"), "--store", str(tmp_path / "store")])

@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.harness.publishing import keep
 from tests.support.browser import LANES_Y, page_of
-from tests.support.fault_evidence import build_evidence
+from tests.support.made_evidence import build_evidence
 from tests.support.made_runs import (
     MS,
     Anomaly,
