@@ -236,6 +236,7 @@ class Hunt(Campaign):
             known=frozenset(self.findings),
             problems=frozenset(self._problems),
             may_be_unsupported=self.swarm.chooses_workload,
+            time_left_s=math.inf if self._is_simulated else self._limit_s - self._elapsed_s(),
         )
 
     def _learn_what_is_needed(self) -> bool:

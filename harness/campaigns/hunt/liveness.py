@@ -79,12 +79,14 @@ def find_recovery_gap(finished: FinishedRun) -> Gap | None:
     return gaps[0]
 
 
-def confirm_failure_to_recover(first: FinishedRun, context: WorkerContext) -> Confirmation:
+def confirm_failure_to_recover(first: FinishedRun, context: WorkerContext, *, has_time: bool) -> Confirmation:
     """Make the control and the reruns, if a probe of this run timed out without a declared limit."""
     if first.test.system.lifecycle.recovery.kind == "set" or not _list_timed_out(first):
         return Confirmation()
     if obstacle := _find_obstacle(first):
         return Confirmation((f"It was not rerun: {obstacle}.",))
+    if not has_time:
+        return Confirmation(("It was not rerun: the hunt's --time-limit had passed.",))
     try:
         plan = replace(first.plan, faults=(), watch_files=first.plan.traces_files)
         control = context.execute_aside(resolve(plan, base_image=first.test.base_image))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, Final
@@ -9,6 +10,7 @@ from typing import ClassVar, Final
 import msgspec
 
 from splitbrain.archive.record import DECIDED
+from splitbrain.base import clock
 from splitbrain.base.words import join_words
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError, WorkerContext
 from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck, check_instruments
@@ -191,6 +193,7 @@ class Round(Case[RoundFacts]):
         known: The identities of the findings that the hunt has runs of. A round with no other writes no reports.
         problems: The same for the reasons why rounds proved nothing.
         may_be_unsupported: Whether the hunt chose the workload, so that a client which lacks it is not an error.
+        time_left_s: What was left of the hunt's time limit when the round was drawn.
     """
 
     number: int = 1
@@ -199,11 +202,13 @@ class Round(Case[RoundFacts]):
     known: frozenset[str] = frozenset()
     problems: frozenset[Problem] = frozenset()
     may_be_unsupported: bool = False
+    time_left_s: float = math.inf
 
     is_always_kept: ClassVar[bool] = False
 
     def make(self, context: WorkerContext) -> CaseResult[RoundFacts]:
         test = resolve(self.plan, base_image=self.base_image)
+        deadline_s = clock.monotonic_ns() / 1e9 + self.time_left_s
         stopwatch = Stopwatch()
         try:
             finished = context.execute(test, [] if self.is_simulated else [stopwatch], is_search=True)
@@ -222,7 +227,8 @@ class Round(Case[RoundFacts]):
         confirmation = Confirmation()
         if self._needs_confirmation(finished):
             stopwatch.on_phase("repeating findings")
-            confirmation = confirm_failure_to_recover(finished, context)
+            has_time = clock.monotonic_ns() / 1e9 < deadline_s
+            confirmation = confirm_failure_to_recover(finished, context, has_time=has_time)
             finished = confirmation.rerun or finished
 
         new_anomalies = {

@@ -92,6 +92,7 @@ def test_a_log_line_does_not_hide_the_hang(hunt):
     ("fields", "outcome"),
     [
         ({"known": frozenset({"no-recovery"})}, "untested"),
+        ({"time_left_s": 0.0}, "untested"),
         ({"lifecycle": Lifecycle(elects=False)}, "untested"),
         ({"lifecycle": Lifecycle(recover_s=20)}, "violation"),
     ],
