@@ -157,10 +157,12 @@ def _check_again(
     if run.anomalies and run.promises is not None and not breaks_guarantee(run):
         hidden = find_hidden_violations(run.history, checkers, budget, compares_by_reading=compares_by_reading)
         extended = _with_verdicts(run, hidden)
-        if breaks_guarantee(extended) or extended.verdicts[-1].checker == UNDECIDED:
+        if extended.verdicts[-1].checker == UNDECIDED:
+            return extended
+        if breaks_guarantee(extended):
             run = extended
     early = find_early_violations(run, checkers, budget, compares_by_reading=compares_by_reading)
-    return run if run.verdicts[-1].checker == UNDECIDED else _with_verdicts(run, early)
+    return _with_verdicts(run, early)
 
 
 def _with_verdicts(run: CheckedRun, further: Iterator[Verdict]) -> CheckedRun:
