@@ -207,6 +207,7 @@ class Availability:
             sentence=sentence,
             rule="availability:outage",
             certificate={"start_ns": start_ns, "stop_ns": end_ns, "most_s": limit_s},
+            proven_ns=int(end_ns),
         )
         return [anomaly]
 
@@ -219,14 +220,15 @@ class Availability:
         anomalies = []
         for access, series in collect_workload_series(history).items():
             outages = [
-                (_measure_busy_s(busy_periods, round(start_s * 1e9), end_s * 1e9), start_s)
+                (_measure_busy_s(busy_periods, round(start_s * 1e9), end_s * 1e9), start_s, end_s)
                 for start_s, end_s in list_outages(series)
                 if end_s - start_s > limit_s
             ]
-            length_s, start_s = max(outages, default=(0.0, 0.0))
+            length_s, start_s, end_s = max(outages, default=(0.0, 0.0, 0.0))
             if length_s > limit_s:
                 sentence = f"From {start_s:.2f} s on, {access} were unavailable for {length_s:.2f} s"
-                anomalies.append(Anomaly("long-outage", "availability", f"{sentence}; the limit is {limit_s:g} s."))
+                sentence += f"; the limit is {limit_s:g} s."
+                anomalies.append(Anomaly("long-outage", "availability", sentence, proven_ns=round(end_s * 1e9)))
         return anomalies
 
     def _check_partial_recoveries(

@@ -1,4 +1,4 @@
-"""The type of an exemption, and the exemptions that let a server exit or stay down.
+"""The type of an exemption, and the exemptions that let a server exit, stay down or fail a probe.
 
 Stopping is the right response to a disk that fails, to damaged files, to a lack of memory, and to being removed from
 the cluster. That is no anomaly at all, and a run must know it while it waits for its servers. So `NODE_SOURCES` need
@@ -12,8 +12,10 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Literal
 
+from splitbrain.base.words import join_words
+from splitbrain.harness.health.baseline import ACCESSES
 from splitbrain.history.faults import FaultWindow
-from splitbrain.history.servers import ServerExit
+from splitbrain.history.servers import CLUSTER, ServerExit
 
 SERVER_EXIT: Final = "server-exit"
 SERVER_NOT_BACK: Final = "server-not-back"
@@ -74,6 +76,38 @@ def may_stay_down(node: str, faults: Sequence[FaultWindow], exits: Sequence[Serv
         return True
     final_exits = [each for each in exits if each.node == node and each.back_s is None and not each.is_normal]
     return any(find_excuse(server_exit, faults) for server_exit in final_exits)
+
+
+def find_probe_exemption(
+    probe: str, node: str, nodes: Sequence[str], faults: Sequence[FaultWindow], exits: Sequence[ServerExit]
+) -> Exemption | None:
+    """Return the exemption for a probe that fails on a node or on the CLUSTER; None if the probe must pass.
+
+    Damage to a minority makes a cluster-wide outage only unclear. The other nodes could serve, but few systems
+    guarantee that a leader with a damaged disk steps down.
+
+    Args:
+        nodes: All nodes of the cluster.
+    """
+    down = [name for name in nodes if may_stay_down(name, faults, exits)]
+    reason = f"{join_words(down)} may stay down after the faults" if down else ""
+    if node in down:
+        return Exemption(reason=reason)
+    if probe not in ACCESSES:
+        return Exemption(reason=reason) if down and node == CLUSTER else None
+    if leaves_no_majority(down, nodes):
+        return Exemption(reason=reason)
+    if down and node == CLUSTER:
+        return Exemption(reason=reason, effect="unclear")
+    damaging = [fault for fault in faults if fault.facts.damage in ("until restarted", "permanent")]
+    if damaging and probe == "writes":
+        return Exemption(reason=f"a cluster may turn read-only after {damaging[0].id}", effect="unclear")
+    return None
+
+
+def leaves_no_majority(lost: Collection[str], nodes: Collection[str]) -> bool:
+    """Whether the nodes that remain without the lost ones are at most half of all."""
+    return 2 * len(lost) >= len(nodes)
 
 
 def _list_node_exemptions(faults: Sequence[FaultWindow], exits: Sequence[ServerExit]) -> list[Exemption]:

@@ -2,8 +2,8 @@
 
 One table, `_rule_on`, applies to every required probe that never passed:
 
-    an exemption covers it                                             a note
-    it was abandoned before its time was up                            a gap: the run is untested
+    an exemption makes it expected                                     a note
+    an exemption makes it unclear, or it was abandoned early           a gap: the run is untested
     the server is in a crash loop, and no peer is still starting       an anomaly
     a declared limit was exceeded                                      an anomaly
     one node of a product is still down long after our estimate        an anomaly
@@ -15,7 +15,7 @@ A recovery that came only after a declared limit is an anomaly too. `RECOVERED` 
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final, Literal
 
@@ -26,7 +26,7 @@ from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.harness.health.baseline import ACCESSES
-from splitbrain.harness.health.exemptions import SERVER_NOT_BACK, find_excuse, may_stay_down
+from splitbrain.harness.health.exemptions import SERVER_NOT_BACK, Exemption, find_excuse, find_probe_exemption
 from splitbrain.harness.health.exits import (
     AFTER_UPGRADE,
     TOO_SLOW,
@@ -42,15 +42,13 @@ from splitbrain.harness.health.recorded_run import (
 )
 from splitbrain.harness.health.recovery_times import describe_longest, measure_absences
 from splitbrain.history.exit_reasons import make_signature
-from splitbrain.history.faults import FaultWindow
 from splitbrain.history.final_answers import (
     HARMLESS_READS,
     find_lapsed,
 )
 from splitbrain.history.op import FINAL_READS
 from splitbrain.history.operations import INFO, OK
-from splitbrain.history.servers import CLUSTER, LISTENS, READY, Limit, ProbeResult, ServerExit, find_unready
-from splitbrain.plan import Plan
+from splitbrain.history.servers import CLUSTER, LISTENS, READY, Limit, ProbeResult, find_unready
 from splitbrain.verdicts.result import Gap
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
@@ -85,8 +83,8 @@ Ruling = Literal["note", "anomaly", "gap"]
 
 def _rule_on(result: ProbeResult, run: RecordedRun) -> Ruling:
     assert run.servers is not None
-    if _find_exemption(result.probe, result.node, run):
-        return "note"
+    if exemption := _find_exemption(result.probe, result.node, run):
+        return "note" if exemption.effect == "expected" else "gap"
     if result.ending == "abandoned":
         return "gap"
     # A server may exit for as long as it cannot reach a peer.
@@ -97,28 +95,14 @@ def _rule_on(result: ProbeResult, run: RecordedRun) -> Ruling:
     return "anomaly" if limit.kind == "set" or (limit.kind == "estimate" and _is_absence(result, run)) else "gap"
 
 
-def find_recovery_exemption(
-    probe: str, node: str, plan: Plan, faults: Sequence[FaultWindow], exits: Sequence[ServerExit]
-) -> str:
-    """Say why a probe need not pass on a node, or on the CLUSTER, as a clause; "" if it must."""
-    down = [name for name in plan.node_names() if may_stay_down(name, faults, exits)]
-    lacks_quorum = probe in ACCESSES and 2 * len(down) >= plan.nodes
-    if down and (node in (CLUSTER, *down) or lacks_quorum):
-        return f"{join_words(down)} may stay down after the faults"
-    if probe == "writes":
-        for fault in faults:
-            if fault.facts.damage in ("until restarted", "permanent"):
-                return f"a cluster may turn read-only after {fault.id}"
-    return ""
-
-
 def list_timed_out(run: RecordedRun) -> list[ProbeResult]:
     """List the probes that had all their time and never passed, although nothing exempts them."""
-    return [result for result in _select(run, "gap", "anomaly") if result.ending == "timed out"]
+    timed_out = [result for result in _select(run, "gap", "anomaly") if result.ending == "timed out"]
+    return [result for result in timed_out if not _find_exemption(result.probe, result.node, run)]
 
 
-def _find_exemption(probe: str, node: str, run: RecordedRun) -> str:
-    return find_recovery_exemption(probe, node, run.plan, run.faults, run.exits)
+def _find_exemption(probe: str, node: str, run: RecordedRun) -> Exemption | None:
+    return find_probe_exemption(probe, node, run.plan.node_names(), run.faults, run.exits)
 
 
 def _select(run: RecordedRun, *rulings: Ruling) -> list[ProbeResult]:
@@ -220,18 +204,31 @@ def _describe_failure(result: ProbeResult, nodes: Sequence[str] = ()) -> str:
 
 
 def _need_passed_probes(run: RecordedRun) -> Iterator[Gap]:
-    """Report each probe once. An anomaly is a gap too, since it may still be exempted."""
-    failed = _select(run, "gap", "anomaly")
-    for name in dict.fromkeys(result.probe for result in failed):
-        assert run.servers is not None
-        same = [result for result in failed if result.probe == name]
-        limit = run.servers.recovery
-        advice = (
-            advise_on_limit(limit) if same[0].ending == "timed out" and limit.kind != "set" else ADVICE_LOOK_OR_WAIT
-        )
-        yield Gap(_describe_failure(same[0], [result.node for result in same]), advice, rule=f"probe {name}")
+    """Nodes that failed a probe in the same way share a gap. An anomaly is a gap too: it may still be exempted."""
+    alike: dict[tuple[str, str, str], list[ProbeResult]] = defaultdict(list)
+    for result in _select(run, "gap", "anomaly"):
+        alike[result.probe, result.ending, result.problem].append(result)
+    for results in alike.values():
+        first = results[0]
+        detail = _describe_failure(first, [result.node for result in results])
+        if exemption := _find_exemption(first.probe, first.node, run):
+            detail += f" That need not be a bug: {exemption.reason}."
+        yield Gap(detail, _advise_on_probe(first, run), rule=f"probe {first.probe}")
+    yield from _list_expected_failures(run)
+
+
+def _advise_on_probe(result: ProbeResult, run: RecordedRun) -> str:
+    assert run.servers is not None
+    limit = run.servers.recovery
+    needs_a_limit = limit.kind != "set" and result in list_timed_out(run)
+    return advise_on_limit(limit) if needs_a_limit else ADVICE_LOOK_OR_WAIT
+
+
+def _list_expected_failures(run: RecordedRun) -> Iterator[Gap]:
     for result in _select(run, "note"):
-        detail = f"{_describe_failure(result)} That is expected: {_find_exemption(result.probe, result.node, run)}."
+        exemption = _find_exemption(result.probe, result.node, run)
+        assert exemption is not None
+        detail = f"{_describe_failure(result)} That is expected: {exemption.reason}."
         caveat = ""
         if result.probe in ACCESSES:
             caveat = f"{result.probe} did not recover"
@@ -297,7 +294,7 @@ def _has_passed(probe: str, run: RecordedRun) -> bool:
 
 def advise_on_limit(limit: Limit) -> str:
     """Say what to do about a limit that was not declared, and was too short."""
-    return f"Raise {limit.flag}, or set it to the time that you promise: a server that takes longer is then a finding."
+    return f"Raise {limit.flag} to the time that you guarantee. A server that takes longer is then a violation."
 
 
 def _need_the_whole_history(run: RecordedRun) -> Iterator[Gap]:

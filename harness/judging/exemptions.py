@@ -1,8 +1,9 @@
 """Lists the exemptions for what the checkers found in a run. A new one is one function, and one row in `SOURCES`.
 
 There is one rule about time: an exemption covers the anomalies that are proven while it lasts. An anomaly is proven
-only at the end of the history, unless it has a `proven_ns`. Its own operations do not settle that, because its proof
-may rest on later ones. `early_proofs.py` finds those that need nothing later.
+only at the end, unless it has a `proven_ns`: at the clients' last event if it has operations, and otherwise at the end
+of the run. Its own operations do not settle the time, because its proof may rest on later ones. `early_proofs.py` finds
+the anomalies that need nothing later.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from splitbrain.harness.health import replicas
-from splitbrain.harness.health.exemptions import END_OF_RUN, Exemption, may_stay_down, to_ns
+from splitbrain.harness.health.exemptions import END_OF_RUN, Exemption, leaves_no_majority, may_stay_down, to_ns
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.health.recovery import LIVENESS
 from splitbrain.history import History
@@ -110,12 +111,16 @@ def _unplanned_kills(run: CheckedRun) -> Iterator[Exemption]:
 
 
 def _lost_majority(run: CheckedRun) -> Iterator[Exemption]:
-    """No limit on availability holds in a cluster of which half the nodes may stay down."""
+    """No limit on availability holds from the fault on after which half the nodes may stay down."""
     exits = () if run.servers is None else run.servers.exits or ()
-    down = [node for node in run.plan.node_names() if may_stay_down(node, run.faults, exits)]
-    if 2 * len(down) >= run.plan.nodes:
-        kinds = {anomaly.name for anomaly in run.anomalies if anomaly.guarantee == "availability"}
-        yield Exemption(reason=f"{', '.join(down)} may stop after what the faults did", effect="unclear", kinds=kinds)
+    nodes = run.plan.node_names()
+    for count, fault in enumerate(run.faults, 1):
+        down = [node for node in nodes if may_stay_down(node, run.faults[:count], exits)]
+        if leaves_no_majority(down, nodes):
+            kinds = {anomaly.name for anomaly in run.anomalies if anomaly.guarantee == "availability"}
+            reason = f"{', '.join(down)} may stop after what the faults did"
+            yield Exemption(reason=reason, effect="unclear", kinds=kinds, from_ns=fault.start_ns)
+            return
 
 
 def _differing_replicas(run: CheckedRun) -> Iterator[Exemption]:

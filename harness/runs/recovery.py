@@ -7,6 +7,8 @@
     a product's estimate    `Lifecycle.grace_s` after the final reads
     the default             the same, less the time without faults at the end of the main phase
 
+Without a declared limit, it also gets the time for a restart (`ServerWatch.restart_s`).
+
 The loop only observes. `harness/health/recovery.py` decides what a probe that never passed means.
 """
 
@@ -19,7 +21,7 @@ from itertools import count
 from typing import Final, Literal
 
 from splitbrain.base.redaction import redact
-from splitbrain.harness.health.recovery import find_recovery_exemption
+from splitbrain.harness.health.exemptions import find_probe_exemption
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.servers import CLUSTER, Ending, ProbeResult, quote_log, to_event
@@ -162,7 +164,8 @@ class Recovery:
             if was_answered:
                 failed_s = asked_s
             is_within_limit = run.now_s() < deadline_s or questions < QUESTIONS_MIN
-            if ending := await self._give_up(probe, node, has_time=probe.has_time(is_within_limit=is_within_limit)):
+            has_time = probe.has_time(is_within_limit=is_within_limit)
+            if ending := await self._give_up(probe, node, has_time=has_time):
                 break
             waited_s = run.now_s() - began_s
             if waited_s >= SILENT_S and not has_warned:
@@ -195,8 +198,20 @@ class Recovery:
             await servers.look_for_dead()
         if servers.is_in_crash_loop(node):
             return None if has_time and node not in servers.dead else "crash loop"
-        has_crashed = bool(servers.dead) and servers.find_unexcused_exit(run.recorder.events) is not None
-        is_exempt = find_recovery_exemption(probe.name, node, run.test.plan, self._faults, servers.list_exits() or ())
-        if node in servers.dead or servers.lacks_majority or has_crashed or is_exempt or run.stop_reason:
+        if run.stop_reason or self._cannot_recover(node) or self._is_exempt(probe, node):
             return "abandoned"
         return None if has_time else "timed out"
+
+    def _cannot_recover(self, node: str) -> bool:
+        servers = self._run.servers
+        has_crashed = bool(servers.dead) and servers.find_unexcused_exit(self._run.recorder.events) is not None
+        return node in servers.dead or servers.lacks_majority or has_crashed
+
+    def _is_exempt(self, probe: Probe, node: str) -> bool:
+        """An unclear failure makes the run untested, so the probe first gets the time for an ordinary recovery."""
+        run = self._run
+        exits = run.servers.list_exits() or ()
+        exemption = find_probe_exemption(probe.name, node, run.test.plan.node_names(), self._faults, exits)
+        if exemption is None:
+            return False
+        return exemption.effect == "expected" or run.now_s() >= self._began_s + run.servers.recovery_s

@@ -16,7 +16,7 @@ import msgspec
 
 from splitbrain.base import redaction
 from splitbrain.base.errors import InfrastructureError, SetupError
-from splitbrain.harness.health.exemptions import find_excuse
+from splitbrain.harness.health.exemptions import find_excuse, leaves_no_majority
 from splitbrain.harness.runs.deadlines import QUERY_S, READY_GRACE_S, deadline
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.faults import fault_windows
@@ -126,7 +126,7 @@ class ServerWatch:
     @property
     def lacks_majority(self) -> bool:
         """Whether so many servers are dead that the others need not serve."""
-        return 2 * len(self.dead) >= len(self._cluster.nodes)
+        return leaves_no_majority(self.dead, self._cluster.nodes)
 
     def find_unexcused_exit(self, events: Sequence[Op]) -> ServerExit | None:
         """Return the first exit that is a violation, judging by the history so far."""
