@@ -22,6 +22,8 @@ from splitbrain.harness.publishing.keep import keep
 from splitbrain.harness.publishing.pages import current_versions
 from splitbrain.harness.runs.execute import Detail, execute, judge_remains
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
+from splitbrain.harness.runs.monitors.early_stop import StopAtCrash
+from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.repeat_command import repeat_command
@@ -150,7 +152,7 @@ class WorkerContext:
                 [self.watchdog, *observers],
                 record=record,
                 processor_limit_s=processor_limit_s,
-                ends_at_exit=is_search,
+                extra_monitors=_list_search_monitors(test) if is_search else (),
             )
         except RunInterrupted as interruption:
             finished = interruption.finished
@@ -181,8 +183,11 @@ class WorkerContext:
             aside = Run(Path(folder))
             _log_start(aside, test.plan)
             limit_s = _search_limit_s(test.plan)
+            monitors = _list_search_monitors(test)
             try:
-                finished = execute(test, aside.path, [self.watchdog], processor_limit_s=limit_s, ends_at_exit=True)
+                finished = execute(
+                    test, aside.path, [self.watchdog], processor_limit_s=limit_s, extra_monitors=monitors
+                )
             except RunInterrupted as interruption:
                 return interruption.finished
             if not replaces_run(finished):
@@ -231,6 +236,10 @@ def _replace_siblings(directory: Path) -> None:
             path.unlink()
     for path in list(directory.iterdir()):
         path.rename(directory.parent / path.name)
+
+
+def _list_search_monitors(test: Test) -> list[type[Monitor]]:
+    return [] if test.environment.is_simulated else [StopAtCrash]
 
 
 def _search_limit_s(plan: Plan) -> float:

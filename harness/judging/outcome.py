@@ -30,7 +30,7 @@ from splitbrain.history import History
 from splitbrain.history.circumstances import count_hits, list_circumstances
 from splitbrain.history.clock_readings import list_clock_readings
 from splitbrain.history.faults import FaultWindow
-from splitbrain.history.op import FINAL_READS, INTERRUPTED, READS_CUT, STOPPED
+from splitbrain.history.op import ENDED_EARLY, FINAL_READS, INTERRUPTED, READS_CUT
 from splitbrain.history.operations import FAIL, INFO, OK, Operations
 from splitbrain.history.servers import find_unready
 from splitbrain.plan import Plan
@@ -398,12 +398,11 @@ def _describe_broken_guarantees(invalid: Sequence[Verdict], unclear: Collection[
 def _find_early_end(history: History) -> tuple[bool, str]:
     """Return whether a user interrupted the run, and a sentence if it ended early for any reason."""
     for op in reversed(history.fault_events):
-        if op.f != INTERRUPTED:
-            continue
         time_s = (op.time or 0) / 1e9
-        if isinstance(op.value, str) and op.value.startswith(STOPPED):
-            return False, f"The run was stopped after {time_s:.1f} s: {op.value.removeprefix(STOPPED)}"
-        return True, f"The run was interrupted after {time_s:.1f} s. The verdict covers the operations up to then."
+        if op.f == ENDED_EARLY:
+            return False, f"The run was stopped after {time_s:.1f} s: {op.value}"
+        if op.f == INTERRUPTED:
+            return True, f"The run was interrupted after {time_s:.1f} s. The verdict covers the operations up to then."
     if history.header.plan and all(op.f != FINAL_READS for op in history.fault_events):
         return False, "The history ends before the final reads of its run. The verdict covers only this part."
     return False, ""

@@ -31,7 +31,7 @@ from splitbrain.harness.runs.provisioning import collect_logs, provision, report
 from splitbrain.harness.runs.recovery import Phase, Recovery
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.set_up import SetUp
-from splitbrain.history.op import FINAL_READS, INTERRUPTED, NEMESIS, STOPPED, Op
+from splitbrain.history.op import ENDED_EARLY, FINAL_READS, INTERRUPTED, NEMESIS, Op
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import Cluster, Traced
 
@@ -145,9 +145,10 @@ class Controller:
                 await self.driver.run_main_phase(run)
         finally:
             if run.stop.is_set() and not self.interrupts.is_abandoned:
-                # Without the prefix, it counts as the user's interruption.
-                reason = f"{STOPPED}{run.stop_reason}" if run.stop_reason else "the main phase ended early"
-                _mark(run, INTERRUPTED, reason)
+                if run.stop_reason:
+                    _mark(run, ENDED_EARLY, run.stop_reason)
+                else:
+                    _mark(run, INTERRUPTED, "the main phase ended early")
 
     async def _heal(self, run: Controls) -> None:
         self._enter_phase("heal")

@@ -5,7 +5,7 @@
         if finished.result.outcome == "violation":
             keep(finished, store)
 
-`execute` prints nothing and writes no reports: observers show a run, and `keep.py` stores it.
+`execute` shows no progress and writes no reports: observers show a run, and `keep.py` stores it.
 
 Limits: `execute` must run in the main thread of a process, because it handles Ctrl-C. With a driver, it need not.
 """
@@ -35,7 +35,7 @@ from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.driver import Driver, PlanDriver
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.monitors.catalogue import choose_monitors
-from splitbrain.harness.runs.monitors.early_stop import StopAtCrash
+from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.own_faults import declare_own_faults
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly, limit_processor_time
@@ -62,7 +62,7 @@ def execute(
     *,
     record: Detail = "nothing",
     processor_limit_s: float | None = None,
-    ends_at_exit: bool = False,
+    extra_monitors: Sequence[type[Monitor]] = (),
     driver: Driver | None = None,
 ) -> FinishedRun:
     """Run a test, and judge it. If the run itself fails, the result says so.
@@ -71,7 +71,7 @@ def execute(
         folder: Receives the history and the logs. It comes from `scratch_folder` or `keep.begin_run`.
         record: For a simulated run: what `FinishedRun.recording` lists.
         processor_limit_s: For a simulated run: the processor seconds after which it fails (`processor_limit.py`).
-        ends_at_exit: For a real run: whether its main phase ends once a server has exited without an excuse.
+        extra_monitors: Monitors that the caller wants, whatever the plan says.
         driver: For a real run: what makes its operations and faults, instead of the plan.
 
     Raises:
@@ -91,9 +91,7 @@ def execute(
     for observer in observers:
         observer.on_start(environment)
 
-    monitors = choose_monitors(test.plan)
-    if ends_at_exit and not test.environment.is_simulated:
-        monitors.append(StopAtCrash)
+    monitors = [*choose_monitors(test.plan), *extra_monitors]
     controller = Controller(test, environment, run, observers, monitors, driver or PlanDriver())
     failure = _run_controller(controller, processor_limit_s)
     controls = controller.controls

@@ -32,7 +32,7 @@ from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.history.exit_reasons import make_signature
 from splitbrain.history.faults import FaultWindow, fault_windows
-from splitbrain.history.op import INTERRUPTED, Op
+from splitbrain.history.op import ENDED_EARLY, INTERRUPTED, Op
 from splitbrain.history.profile import Profile, learn_profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import FileOperation, PlannedFault
@@ -251,7 +251,7 @@ class Round(Case[RoundFacts]):
         outcome = rest.outcome
         events = finished.history.events if finished.history else ()
         effective_faults = _name_effective_faults(self.plan, events)
-        was_stopped = any(op.f == INTERRUPTED for op in events)
+        was_stopped = any(op.f in (ENDED_EARLY, INTERRUPTED) for op in events)
         difference = ""
         if self.twice and outcome not in FAILED:
             difference = _describe_difference(finished, context)

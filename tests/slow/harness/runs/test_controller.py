@@ -16,7 +16,7 @@ from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.monitors import early_stop
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.resolve import Test
-from splitbrain.history.op import FINAL_READS, INTERRUPTED, OBSERVATIONS, READS_CUT
+from splitbrain.history.op import ENDED_EARLY, FINAL_READS, OBSERVATIONS, READS_CUT
 from splitbrain.history.reader import read_history
 from splitbrain.history.servers import ServerExit, find_unready, read_servers
 from splitbrain.interfaces.environment_kind import Environment, environment_traits
@@ -300,8 +300,8 @@ def test_a_violation_ends_the_main_phase_and_the_later_phases_still_run(make_con
     assert controller.environment.loop.time() < 10
     assert controller.observers[0].phases == PHASES
     events = read_history(controller.directory.history_path).events
-    (stopped,) = [op for op in events if op.f == "interrupted"]
-    assert stopped.value == "stopped: linearizability was broken by operation 7: a sentence."
+    (stopped,) = [op for op in events if op.f == ENDED_EARLY]
+    assert stopped.value == "linearizability was broken by operation 7: a sentence."
     assert any(op.f == "read" for op in events[stopped.index :])
 
 
@@ -314,7 +314,7 @@ def test_a_watch_that_fails_is_dismissed_and_the_run_goes_on(make_controller, mo
     controller.monitors = [early_stop.StopAtViolation]
     controller.execute()
     assert "The watch for violations failed: ValueError: oh" in controller.controls.interpreter.problems
-    assert "interrupted" not in {op.f for op in read_history(controller.directory.history_path).events}
+    assert ENDED_EARLY not in {op.f for op in read_history(controller.directory.history_path).events}
 
 
 @pytest.mark.parametrize("ready", [True, False])
@@ -428,6 +428,6 @@ def test_a_search_ends_soon_after_its_servers_have_crashed(make_controller, monk
 
     controller.observers = [CrashingObserver()]
     controller.execute()
-    notes = [op.value for op in controller.controls.recorder.events if op.f in (INTERRUPTED, READS_CUT)]
-    crashed = ["stopped: the server of n1 exited.", "none succeeded in 0.1 s without n1, n2"]
+    notes = [op.value for op in controller.controls.recorder.events if op.f in (ENDED_EARLY, READS_CUT)]
+    crashed = ["the server of n1 exited.", "none succeeded in 0.1 s without n1, n2"]
     assert notes == ([] if is_normal else crashed)
