@@ -43,7 +43,6 @@ from splitbrain.checkers.core.calls import iterate_calls
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import record_anomaly
-from splitbrain.harness.health.baseline import list_outages
 from splitbrain.harness.health.exemptions import may_stay_down
 from splitbrain.harness.health.recovery_times import (
     FaultRecovery,
@@ -51,6 +50,7 @@ from splitbrain.harness.health.recovery_times import (
     describe_longest,
     find_longest,
     find_next_fault_ns,
+    list_outages,
     list_recovery_times,
 )
 from splitbrain.harness.health.statistics import (

@@ -43,8 +43,6 @@ ABORTS_FACTOR: Final = 5
 """By chance, a run of aborts is hardly this many times as long as the longest before it."""
 NOTICEABLE_SCORE: Final = 1.5
 """Failures that cost less, such as two with a perfect baseline, do not prolong a time to recover."""
-UNOBSERVED_S_MAX: Final = 1.0
-"""If nothing was tried for longer before the first success, it is unknown when the recovery came."""
 REJECTION: Final = re.compile("mismatch|insufficient(?:$|:|.funds|.balance)|absent|overflow|too-large", re.IGNORECASE)
 """Matches the start of an error that the stored data explains."""
 ABORT: Final = re.compile(
@@ -136,13 +134,6 @@ class Series:
         return f"{clause}, against {failures:,} of {len(self.baseline):,} at the start of the run"
 
 
-class RecoveryTime(NamedTuple):
-    """How long reads or writes stayed degraded after a fault. Unless they `have_recovered`, it is a lower bound."""
-
-    seconds: float
-    have_recovered: bool
-
-
 def is_served(completion: Op) -> bool:
     """Whether the system processed a request, even if it rejected it."""
     if completion.type != "fail":
@@ -232,105 +223,7 @@ def find_serving_nodes(series: Sequence[Series]) -> list[str]:
     return sorted({str(op.node) for op in successes})
 
 
-def measure_recovery(series: Sequence[Series], healed_s: float, until_s: float) -> RecoveryTime | None:
-    """Measure the time from the end of a fault until all these operations are back at their baseline.
-
-    Time in which no client tried them counts only if they failed again afterwards:
-
-        healed   fail   fail   (idle)   ├─ ok ─┤
-        ├──────────────┤                ├──────┤    the sum of both
-
-    Args:
-        until_s: When the next fault began.
-
-    Returns:
-        None if none was tried early enough to show anything.
-    """
-    attempts: list[Attempt] = []
-    degraded_until_s = healed_s
-    is_still_degraded = False
-    for each in series:
-        own = skip_reconnects(each.between(healed_s, until_s), healed_s)
-        attempts += own
-        if last := each.find_last_degraded(own):
-            degraded_until_s = max(degraded_until_s, last.invoked_s)
-            is_still_degraded |= last is own[-1] or each.rate_at_end(skip_outage(own)) == "degraded"
-    if not attempts:
-        return None
-
-    later = [attempt for attempt in attempts if attempt.invoked_s >= degraded_until_s]
-    served_s = min((attempt.completed_s for attempt in later if attempt.is_served), default=math.inf)
-    end_s = min(served_s, until_s)
-    waits_s = [min(attempt.completed_s, end_s) - attempt.invoked_s for attempt in later if attempt.invoked_s <= end_s]
-    seconds = degraded_until_s - healed_s + max(waits_s)
-    is_exact = served_s < min(until_s, healed_s + seconds + UNOBSERVED_S_MAX)
-    if not is_exact and seconds < UNOBSERVED_S_MAX and all(attempt.is_served for attempt in attempts):
-        return None
-    return RecoveryTime(seconds, have_recovered=is_exact and not is_still_degraded)
-
-
-def skip_reconnects(attempts: Sequence[Attempt], healed_s: float) -> list[Attempt]:
-    """Drop the failures of connections that broke while they were idle.
-
-    These come right after a pause, and a success follows within a second or a few attempts. They do not show an outage
-    during the pause.
-    """
-    kept: list[Attempt] = []
-    failures: list[Attempt] = []
-    busy_until_s = healed_s
-    resumed_s = resumed_at = -math.inf
-    for position, attempt in enumerate(attempts):
-        is_after_pause = attempt.invoked_s > busy_until_s + UNOBSERVED_S_MAX
-        is_soon = attempt.invoked_s <= resumed_s + UNOBSERVED_S_MAX or position < resumed_at + DEGRADED_FAILURES
-        if is_after_pause or not is_soon:
-            kept += failures
-            failures = []
-        if is_after_pause:
-            resumed_s = attempt.invoked_s
-            resumed_at = position
-        busy_until_s = max(busy_until_s, attempt.completed_s)
-        if attempt.is_served:
-            kept.append(attempt)
-            failures = []
-        else:
-            failures.append(attempt)
-    return kept + failures
-
-
 def skip_outage(attempts: Sequence[Attempt]) -> Sequence[Attempt]:
     """Drop the attempts before the first one that was served."""
     first = next((position for position, attempt in enumerate(attempts) if attempt.is_served), len(attempts))
     return attempts[first:]
-
-
-def list_outages(series: Sequence[Series]) -> list[tuple[float, float]]:
-    """List the periods (start, end) in which clients tried these operations and none was served, in seconds.
-
-    A long run of failures of one operation counts too. A read-only node can still report a CAS mismatch.
-    """
-    outages = _list_unserved([attempt for each in series for attempt in each.attempts], failures_min=0)
-    for each in series:
-        outages += _list_unserved(each.attempts, failures_min=DEGRADED_FAILURES)
-    return outages
-
-
-def _list_unserved(attempts: Sequence[Attempt], failures_min: int) -> list[tuple[float, float]]:
-    periods = []
-    served_s = 0.0
-    start_s = math.inf
-    failed_s = 0.0
-    failures = 0
-    for attempt in sorted(attempts, key=lambda attempt: attempt.completed_s):
-        if attempt.is_served and attempt.invoked_s > failed_s:
-            start_s = math.inf  # the outage may have ended at any time since the last failure
-        start_s = max(served_s, min(start_s, attempt.invoked_s))
-        failures += not attempt.is_served
-        if failures >= failures_min:
-            periods.append((start_s, attempt.completed_s))
-        if attempt.is_served:
-            served_s = attempt.completed_s
-            start_s = math.inf
-            failures = 0
-        else:
-            failed_s = attempt.completed_s
-    return periods

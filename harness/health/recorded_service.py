@@ -23,7 +23,7 @@ from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.history.servers import CLUSTER
 
 OUTAGE_S_MIN: Final = 10.0
-"""The time limit of a plan may have cut a shorter outage off."""
+"""Shorter outages are ignored: the run may have ended before they did."""
 RELIABLE_THRESHOLD: Final = 0.5
 """An operation with such a threshold nearly always succeeded before the faults."""
 
@@ -52,7 +52,7 @@ class RecordedService:
 
     def was_served(self, node: str) -> bool:
         """Whether a node, or the CLUSTER, has served anything since the last fault."""
-        return any(skip_outage(_select(series.between(self.healed_s), node)) for series in self.series)
+        return any(each.is_served for series in self.series for each in _select(series.between(self.healed_s), node))
 
     def has_recovered(self, series: Series, node: str) -> bool:
         """Whether the latest attempts at a node, or the CLUSTER, are back at the baseline."""
@@ -66,8 +66,9 @@ class RecordedService:
     def is_suspect(self, series: Series) -> bool:
         """Whether an operation was degraded at the end, or was reliable and has only failed since the last fault."""
         attempts = series.between(self.healed_s)
-        has_only_failed = bool(attempts) and not skip_outage(attempts) and series.threshold >= RELIABLE_THRESHOLD
-        return has_only_failed or series.rate_at_end(series.attempts) == "degraded"
+        has_only_failed = bool(attempts) and not any(attempt.is_served for attempt in attempts)
+        was_reliable = series.threshold >= RELIABLE_THRESHOLD
+        return (was_reliable and has_only_failed) or series.rate_at_end(series.attempts) == "degraded"
 
     def list_degraded(self, series: Series, node: str) -> Sequence[Attempt]:
         """Return the attempts which show that a node, or the CLUSTER, was degraded at the end; [] if too few do."""

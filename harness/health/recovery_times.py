@@ -1,11 +1,11 @@
-"""Measures how long reads and writes took to return to their baseline after each fault."""
+"""Measures how long reads and writes took to return to their baseline after each fault, and their outages."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Sequence
 from itertools import takewhile
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from splitbrain.harness.health.baseline import (
     ACCESSES,
@@ -16,14 +16,23 @@ from splitbrain.harness.health.baseline import (
     Series,
     collect_series,
     find_serving_nodes,
-    measure_recovery,
-    skip_reconnects,
+    skip_outage,
 )
 from splitbrain.history import History
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.functions import is_read_only
 from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.history.servers import ProbeResult
+
+UNOBSERVED_S_MAX: Final = 1.0
+"""If nothing was tried for longer before the first success, it is unknown when the recovery came."""
+
+
+class RecoveryTime(NamedTuple):
+    """How long reads or writes stayed degraded after a fault. Unless they `have_recovered`, it is a lower bound."""
+
+    seconds: float
+    have_recovered: bool
 
 
 class FaultRecovery(NamedTuple):
@@ -65,7 +74,7 @@ def list_recovery_times(
         healed_s = fault.stop_ns / 1e9
         is_last = next_fault_ns == math.inf
         for access in ACCESSES:
-            measured = measure_recovery(series[access], healed_s, next_fault_ns / 1e9)
+            measured = _measure_recovery(series[access], healed_s, next_fault_ns / 1e9)
             was_seen = measured is not None and measured.have_recovered
             bounds_s = [] if measured is None else [measured.seconds]
             if is_last and not was_seen:
@@ -73,6 +82,74 @@ def list_recovery_times(
             if bounds_s:
                 times.append(FaultRecovery(fault, access, max(bounds_s), was_seen, is_last))
     return times
+
+
+def _measure_recovery(series: Sequence[Series], healed_s: float, until_s: float) -> RecoveryTime | None:
+    """Measure the time from the end of a fault until all these operations are back at their baseline.
+
+    Time in which no client tried them counts only if they failed again afterwards:
+
+        healed   fail   fail   (idle)   ├─ ok ─┤
+        ├──────────────┤                ├──────┤    the sum of both
+
+    Args:
+        until_s: When the next fault began.
+
+    Returns:
+        None if none was tried early enough to show anything.
+    """
+    attempts: list[Attempt] = []
+    degraded_until_s = healed_s
+    is_still_degraded = False
+    for each in series:
+        own = _skip_reconnects(each.between(healed_s, until_s), healed_s)
+        attempts += own
+        if last := each.find_last_degraded(own):
+            degraded_until_s = max(degraded_until_s, last.invoked_s)
+            is_still_degraded |= last is own[-1] or each.rate_at_end(skip_outage(own)) == "degraded"
+    if not attempts:
+        return None
+
+    later = [attempt for attempt in attempts if attempt.invoked_s >= degraded_until_s]
+    served_s = min((attempt.completed_s for attempt in later if attempt.is_served), default=math.inf)
+    end_s = min(served_s, until_s)
+    waits_s = [min(attempt.completed_s, end_s) - attempt.invoked_s for attempt in later if attempt.invoked_s <= end_s]
+    seconds = degraded_until_s - healed_s + max(waits_s)
+    is_exact = served_s < min(until_s, healed_s + seconds + UNOBSERVED_S_MAX)
+    if not is_exact and seconds < UNOBSERVED_S_MAX and all(attempt.is_served for attempt in attempts):
+        return None
+    return RecoveryTime(seconds, have_recovered=is_exact and not is_still_degraded)
+
+
+def _skip_reconnects(attempts: Sequence[Attempt], healed_s: float) -> list[Attempt]:
+    """Drop the failures of connections that broke while they were idle.
+
+    These come right after a pause, and a success follows within a second or a few attempts. They do not show an outage
+    during the pause:
+
+        ok   (idle)   fail fail ok ok        both failures are dropped
+        ok   fail fail   (idle)   ok         both are kept
+    """
+    kept: list[Attempt] = []
+    failures: list[Attempt] = []
+    busy_until_s = healed_s
+    resumed_s = resumed_position = -math.inf
+    for position, attempt in enumerate(attempts):
+        is_after_pause = attempt.invoked_s > busy_until_s + UNOBSERVED_S_MAX
+        is_soon = attempt.invoked_s <= resumed_s + UNOBSERVED_S_MAX or position < resumed_position + DEGRADED_FAILURES
+        if is_after_pause or not is_soon:
+            kept += failures
+            failures = []
+        if is_after_pause:
+            resumed_s = attempt.invoked_s
+            resumed_position = position
+        busy_until_s = max(busy_until_s, attempt.completed_s)
+        if attempt.is_served:
+            kept.append(attempt)
+            failures = []
+        else:
+            failures.append(attempt)
+    return kept + failures
 
 
 def measure_absences(
@@ -85,16 +162,16 @@ def measure_absences(
     series = collect_series(history.events)[access]
     attempts = sorted((one for each in series for one in each.between(healed_s)), key=lambda one: one.invoked_s)
     for node in find_serving_nodes(series):
-        own = skip_reconnects([attempt for attempt in attempts if attempt.node == node], healed_s)
+        own = _skip_reconnects([attempt for attempt in attempts if attempt.node == node], healed_s)
         failures = list(takewhile(lambda attempt: not attempt.is_served, own))
         probed_s = [each.failed_s for each in probes if (each.probe, each.node) == (access, node) and each.failed_s]
         if own and len(failures) == len(own) and probed_s:
             yield node, max(probed_s) - healed_s
-        elif _show_outage(failures):
+        elif _is_outage(failures):
             yield node, failures[-1].invoked_s - healed_s
 
 
-def _show_outage(failures: Sequence[Attempt]) -> bool:
+def _is_outage(failures: Sequence[Attempt]) -> bool:
     """A few failures may each be the first use of a broken connection, unless clients waited most of the time."""
     if len(failures) < FAILURES_MIN:
         return False
@@ -142,3 +219,40 @@ def find_next_fault_ns(window: FaultWindow, windows: Sequence[FaultWindow]) -> f
         if not was_over:
             next_start_ns = min(next_start_ns, other.start_ns)
     return next_start_ns if next_start_ns > healed_ns else None
+
+
+def list_outages(series: Sequence[Series]) -> list[tuple[float, float]]:
+    """List the periods (start, end) in which clients tried these operations and none was served, in seconds.
+
+    A long run of failures of one operation counts too. A read-only node can still report a CAS mismatch.
+    """
+    outages = _list_unserved([attempt for each in series for attempt in each.attempts], failures_min=0)
+    for each in series:
+        outages += _list_unserved(each.attempts, failures_min=DEGRADED_FAILURES)
+    return outages
+
+
+def _list_unserved(attempts: Sequence[Attempt], failures_min: int) -> list[tuple[float, float]]:
+    """List each period from the first invocation after a success to a later completion. Periods may overlap.
+
+    ok   fail   fail   ok        gives three periods, which all begin with the first failure
+    """
+    periods = []
+    served_s = 0.0
+    start_s = math.inf
+    failed_s = 0.0
+    failures = 0
+    for attempt in sorted(attempts, key=lambda attempt: attempt.completed_s):
+        if attempt.is_served and attempt.invoked_s > failed_s:
+            start_s = math.inf  # the outage may have ended at any time since the last failure
+        start_s = max(served_s, min(start_s, attempt.invoked_s))
+        failures += not attempt.is_served
+        if failures >= failures_min:
+            periods.append((start_s, attempt.completed_s))
+        if attempt.is_served:
+            served_s = attempt.completed_s
+            start_s = math.inf
+            failures = 0
+        else:
+            failed_s = attempt.completed_s
+    return periods

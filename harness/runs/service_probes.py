@@ -37,7 +37,8 @@ REPEATED_MAX: Final = 50
 """How many of the latest operations are sent again, in turn."""
 FAILING_TRIAL_S: Final = 2.0
 TRIAL_S: Final = 20.0
-"""A trial whose score is negative ends after the first of these times, and any trial after the second."""
+"""A trial whose score is negative ends after the first of these times, and any trial after the second. A service that
+is too slow for a decision by then passes if its success rate in the trial is above the threshold."""
 STORES_VALUE: Final = ("write", "put", "append", "add", "enqueue", "push", "send", "w")
 
 
@@ -69,9 +70,10 @@ class _ServiceProbe(Probe):
             return self._nodes if self._recorded.series else []
         if self._find_recorded_failure(CLUSTER):
             return [CLUSTER]
+        if failed := [node for node in self._nodes if self._find_recorded_failure(node)]:
+            return failed
         # Without evidence either way, the probe is skipped, and the report says so.
-        failed = [node for node in self._nodes if self._find_recorded_failure(node)]
-        return failed or (self._nodes if all(map(self._recorded.was_served, self._nodes)) else [])
+        return self._nodes if all(map(self._recorded.was_served, self._nodes)) else []
 
     async def ask(self, node: str) -> str:
         if not self.may_send:
@@ -81,7 +83,7 @@ class _ServiceProbe(Probe):
         recorded = self._recorded
         suspects = list(filter(recorded.is_suspect, recorded.series))
         needed = RECOVERED_SCORE if suspects or node in self._failed_nodes else LIKELY_SCORE
-        commonest = max(recorded.series, key=lambda each: sum(one.completion.type == "ok" for one in each.attempts))
+        commonest = max(recorded.series, key=_count_successes)
         if not recorded.is_suspect(commonest) and not recorded.has_recovered(commonest, node):
             suspects.append(commonest)
         for series in suspects:
@@ -163,6 +165,10 @@ class Writes(_ServiceProbe):
     @property
     def may_send(self) -> bool:
         return super().may_send and self.run.test.workload.allows_further_writes
+
+
+def _count_successes(series: Series) -> int:
+    return sum(attempt.completion.type == "ok" for attempt in series.attempts)
 
 
 def _score(series: Series, completions: Sequence[Op]) -> float:
