@@ -23,7 +23,7 @@ from splitbrain.harness.cli.listing import find_workloads
 from splitbrain.harness.faults.catalogue import general_faults, usable_faults
 from splitbrain.harness.faults.fault import FaultKind
 from splitbrain.harness.judging import suites
-from splitbrain.harness.judging.findings import list_installed_kinds
+from splitbrain.harness.judging.installed_kinds import list_installed_kinds
 from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import select
 from splitbrain.interfaces.arguments import Parser, add_options

@@ -21,7 +21,7 @@ from splitbrain.archive.store import FORMAT_FILE, Run, create_run
 from splitbrain.base import shutdown
 from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.harness.campaigns.cases import Case, CaseResult
-from splitbrain.harness.judging.outcome import build_failed_result
+from splitbrain.harness.judging.results import build_failed_result
 from splitbrain.harness.publishing import records
 from splitbrain.harness.publishing.keep import write_result
 from splitbrain.harness.publishing.stories import build_story_without_history

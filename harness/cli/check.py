@@ -25,7 +25,7 @@ from splitbrain.harness.cli.check_result import (
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.options import CheckOptions, parse_session_definition
-from splitbrain.harness.judging.outcome import build_unjudged_result
+from splitbrain.harness.judging.results import build_unjudged_result
 from splitbrain.harness.judging.whole_history import judge_file
 from splitbrain.harness.publishing.progress import show_progress
 from splitbrain.history.reader import follow_latest

@@ -13,7 +13,7 @@ from splitbrain.harness.cli.fresh_pages import make_directory
 from splitbrain.harness.health.statistics import Statistics
 from splitbrain.harness.judging.loading import load_history
 from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.judging.outcome import sum_up_history
+from splitbrain.harness.judging.results import sum_up_history
 from splitbrain.harness.judging.whole_history import judge_by_options
 from splitbrain.harness.publishing.progress import show_progress
 from splitbrain.history.fault_effects import assess_faults

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from splitbrain.base import registry
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.judging.outcome import sum_up_history
+from splitbrain.harness.judging.results import sum_up_history
 from splitbrain.history import History
 from splitbrain.history.fault_effects import assess_faults
 from splitbrain.history.ties import Ties

@@ -3,20 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.base import registry
-from splitbrain.base.errors import PlanError
-from splitbrain.checkers.core.kinds import COMMON_KINDS
-from splitbrain.checkers.core.protocol import Checker
 from splitbrain.harness.health.exemptions import Exemption, pick_exemption
-from splitbrain.harness.health.missing_data import LOST_DATA
 from splitbrain.harness.judging.exemptions import CheckedRun
-from splitbrain.harness.judging.suites import create_checkers
-from splitbrain.harness.judging.without_reads import CONFLICTING_UPDATES
 from splitbrain.promises.explain import Explanation
 from splitbrain.verdicts.anomalies import (
     count_findings,
@@ -27,7 +19,7 @@ from splitbrain.verdicts.anomalies import (
 )
 from splitbrain.verdicts.guarantees import TRANSACTIONS
 from splitbrain.verdicts.result import Finding
-from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict, answers_by_guarantee
+from splitbrain.verdicts.verdict import Anomaly, Verdict, answers_by_guarantee
 
 EARLY: Final = "it was proven before any fault that allows it"
 
@@ -82,7 +74,7 @@ def _explain_counting(run: CheckedRun, finding: Finding) -> Finding:
 
 
 def _find_exemption(run: CheckedRun, anomalies: Sequence[Anomaly]) -> Exemption | None:
-    """Return the exemption that speaks for some anomalies: an unclear one if any needs it. None if one counts."""
+    """Return the exemption to report for these anomalies, preferring an unclear one. None if one of them counts."""
     picked = [exemption for anomaly in anomalies if (exemption := pick_exemption(run.list_covering(anomaly)))]
     if len(picked) < len(anomalies):
         return None
@@ -109,20 +101,3 @@ def _list_broken_guarantees(verdicts: Sequence[Verdict]) -> list[str]:
         names = [TRANSACTIONS] if TRANSACTIONS in answers else list(answers)
         broken += [name for name in names if answers[name] == "invalid"]
     return list(dict.fromkeys(broken))
-
-
-def list_installed_kinds() -> list[AnomalyKind]:
-    """Return the kinds of anomalies that the installed checkers declare, one of each name."""
-    kinds = {kind.name: kind for kind in (*COMMON_KINDS, CONFLICTING_UPDATES, LOST_DATA)}
-    for checker in _create_installed_checkers().values():
-        for kind in checker.info.kinds:
-            kinds.setdefault(kind.name, kind)
-    return list(kinds.values())
-
-
-def _create_installed_checkers() -> dict[str, Checker]:
-    checkers = {}
-    for name in registry.names("checkers"):
-        with suppress(PlanError, TypeError):  # a plug-in that is broken, or needs arguments
-            [checkers[name]] = create_checkers([name])
-    return checkers

@@ -6,7 +6,7 @@ result.outcome
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -25,7 +25,7 @@ from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.recovery import check_recovery, list_late_readers
 from splitbrain.harness.health.replicas import check_replicas
 from splitbrain.harness.health.statistics import Statistics
-from splitbrain.harness.judging import outcome
+from splitbrain.harness.judging import outcome, results
 from splitbrain.harness.judging.early_proofs import find_early_violations
 from splitbrain.harness.judging.exemptions import CheckedRun
 from splitbrain.harness.judging.findings import breaks_guarantee, describe_unpromised, explain_symptoms, list_findings
@@ -74,7 +74,7 @@ def judge(
     if run is not None:
         return _sum_up_run(history, verdicts, run, checkers, budget)
     why_untested = Coverage().check(history, Budget()).reason
-    return outcome.sum_up_history(history, verdicts, assess_faults(history), title=title, why_untested=why_untested)
+    return results.sum_up_history(history, verdicts, assess_faults(history), title=title, why_untested=why_untested)
 
 
 def _choose_extra_checkers(run: RunFacts | None) -> list[Checker]:
@@ -121,11 +121,11 @@ def _sum_up_run(
     untested = {name for claim in claims for gap in claim.gaps for name in gap.guarantees}
     decision = outcome.decide(checked.verdicts, findings, run.failure, untested=untested)
 
-    title = outcome.format_title(plan)
+    title = results.format_title(plan)
     unpromised = describe_unpromised(checked, findings)
     return msgspec.structs.replace(
-        outcome.build_result(history, checked.verdicts, decision, title, recorded.faults, planned_kinds=plan.nemesis),
-        headline=outcome.write_run_headline(decision, recorded.faults, claims, run.unchecked, unpromised),
+        results.build_result(history, checked.verdicts, decision, title, recorded.faults, planned_kinds=plan.nemesis),
+        headline=results.write_run_headline(decision, recorded.faults, claims, run.unchecked, unpromised),
         findings=tuple(findings),
         symptoms=tuple(explain_symptoms(checked, findings)),
         plan=msgspec.to_builtins(plan.masked()),
@@ -154,23 +154,17 @@ def _check_again(
     run: CheckedRun, checkers: Sequence[Checker], budget: Budget, *, compares_by_reading: bool
 ) -> CheckedRun:
     """Add the bugs that exempted anomalies hide: those behind stale reads, and those from before an exemption."""
-    if run.anomalies and run.promises is not None and not breaks_guarantee(run):
-        hidden = find_hidden_violations(run.history, checkers, budget, compares_by_reading=compares_by_reading)
-        extended = _with_verdicts(run, hidden)
-        if extended.verdicts[-1].checker == UNDECIDED:
-            return extended
-        if breaks_guarantee(extended):
-            run = extended
-    early = find_early_violations(run, checkers, budget, compares_by_reading=compares_by_reading)
-    return _with_verdicts(run, early)
-
-
-def _with_verdicts(run: CheckedRun, further: Iterator[Verdict]) -> CheckedRun:
-    """Add the verdicts of further checks, and an unknown one if these do not finish."""
     verdicts = list(run.verdicts)
     try:
-        verdicts.extend(further)
-    except UndecidedError as error:
+        if run.anomalies and run.promises is not None and not breaks_guarantee(run):
+            hidden = find_hidden_violations(run.history, checkers, budget, compares_by_reading=compares_by_reading)
+            verdicts.extend(hidden)
+            extended = replace(run, verdicts=tuple(verdicts))
+            if breaks_guarantee(extended):
+                run = extended
+            verdicts = list(run.verdicts)
+        verdicts.extend(find_early_violations(run, checkers, budget, compares_by_reading=compares_by_reading))
+    except UndecidedError as error:  # the verdicts that were found until then stay
         summary = f"The exempted anomalies may hide others: {error}."
         verdicts.append(Verdict(checker=UNDECIDED, answer="unknown", summary=summary))
     return replace(run, verdicts=tuple(verdicts))

@@ -22,7 +22,6 @@ from splitbrain.checkers.core.symptoms import with_symptoms
 from splitbrain.checkers.core.verdict_facts import build_unknown_verdict, with_facts
 from splitbrain.harness.health.coverage import Activity, count_errors, find_commonest, write_reason
 from splitbrain.harness.health.statistics import Statistics, sum_up_counts
-from splitbrain.harness.judging import outcome
 from splitbrain.harness.judging.by_key import (
     ONE_BY_ONE,
     Keyed,
@@ -35,6 +34,7 @@ from splitbrain.harness.judging.by_key import (
 from splitbrain.harness.judging.choosing import choose_unwrapped_checkers
 from splitbrain.harness.judging.loading import read_within
 from splitbrain.harness.judging.options import CheckOptions
+from splitbrain.harness.judging.results import build_unjudged_result, sum_up_history
 from splitbrain.history import History
 from splitbrain.history.blocks import BlockReader, NeedsWholeFileError
 from splitbrain.history.events import EventSubset
@@ -110,7 +110,7 @@ def judge_long_file(
             return _judge_parts(reader, parts, tally, checkers, options, budget, is_run=is_run, failure=failure)
     except NeedsWholeFileError as error:
         reason = f"It {_describe_need(options)} It cannot be divided by key, because {error}."
-        return None, outcome.build_unjudged_result(options.path.name, reason)
+        return None, build_unjudged_result(options.path.name, reason)
 
 
 def _describe_need(options: CheckOptions) -> str:
@@ -182,7 +182,7 @@ def _judge_parts(
     why_untested = _explain_untested(parts, {f for f, _ in tally.events}) if was_all_judged else ""
     only_faults = History(parts.header, parts.fault_events, reader.truncated, notes=reader.other_fields.notes)
     faults = _merge_faults(assess_faults(only_faults), part_results)
-    result = outcome.sum_up_history(
+    result = sum_up_history(
         only_faults, verdicts, faults, title=options.path.name, why_untested=why_untested, failure=failure
     )
     return excerpt, msgspec.structs.replace(result, counts=_count_outcomes(tally), duration_ns=tally.last_ns)

@@ -10,7 +10,7 @@ from splitbrain.base.output import escape_unencodable
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.loading import read_within
-from splitbrain.harness.judging.outcome import build_failed_result
+from splitbrain.harness.judging.results import build_failed_result
 from splitbrain.harness.judging.run_facts import Failure, read_run_facts
 from splitbrain.harness.runs.monitors.catalogue import choose_monitors
 from splitbrain.harness.runs.promises import find_untested_promises, promises_of

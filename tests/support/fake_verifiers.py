@@ -4,7 +4,7 @@ from splitbrain.base.deadline import checkpoint
 from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
-from splitbrain.harness.judging.outcome import sum_up_history
+from splitbrain.harness.judging.results import sum_up_history
 from splitbrain.harness.judging.verifying import verify_verdicts
 from splitbrain.history import Header, History
 from splitbrain.verdicts.verdict import Anomaly, Verdict

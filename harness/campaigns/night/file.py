@@ -36,7 +36,7 @@ from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration, find_combination
 from splitbrain.harness.clients.choices import reopen
-from splitbrain.harness.judging.findings import list_installed_kinds
+from splitbrain.harness.judging.installed_kinds import list_installed_kinds
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.plan import Plan, read_plan
 from splitbrain.plan.plan import merge_fields

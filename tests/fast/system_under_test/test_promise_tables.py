@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from splitbrain.base import registry
-from splitbrain.harness.judging.findings import list_installed_kinds
+from splitbrain.harness.judging.installed_kinds import list_installed_kinds
 from splitbrain.harness.products import Break, PromiseTable, stale_reads
 from splitbrain.promises.explain import RunPromises
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD

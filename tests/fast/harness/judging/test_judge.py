@@ -11,7 +11,7 @@ from splitbrain.checkers.datatypes import SetFull
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.harness.judging.judge import judge
-from splitbrain.harness.judging.outcome import build_failed_result, count_outcomes
+from splitbrain.harness.judging.results import build_failed_result, count_outcomes
 from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.history import Header, History
 from splitbrain.history.op import NEMESIS, Op

@@ -12,7 +12,7 @@ import pytest
 from splitbrain.archive.store import create_run
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.judging.findings import list_installed_kinds
+from splitbrain.harness.judging.installed_kinds import list_installed_kinds
 from splitbrain.harness.publishing import stories
 from splitbrain.harness.runs.promises import find_promised, find_untested_promises, may_kill_all, promises_of
 from splitbrain.harness.runs.read_back import read_and_judge

@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain import Anomaly, AnomalyKind, Budget, CheckerInfo, Header, History, Op, Verdict
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.judging.findings import list_installed_kinds
+from splitbrain.harness.judging.installed_kinds import list_installed_kinds
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.harness.runs.promises import promises_of
