@@ -24,7 +24,7 @@ from splitbrain.harness.health.exemptions import may_stay_down, to_ns
 from splitbrain.history import History
 from splitbrain.history.audits import Audit, Difference
 from splitbrain.history.faults import FaultWindow
-from splitbrain.history.servers import Servers
+from splitbrain.history.servers import AGREES, Servers
 from splitbrain.verdicts.guarantees import CONVERGENCE
 from splitbrain.verdicts.result import Gap
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
@@ -69,8 +69,12 @@ def check_replicas(servers: Servers, faults: Sequence[FaultWindow]) -> Verdict |
 
 def find_gaps(servers: Servers, faults: Sequence[FaultWindow]) -> Iterator[Gap]:
     """Say why the final audit does not show that the replicas agree, unless that is a violation."""
+    if check_replicas(servers, faults) is not None:
+        return
     audit = _get_final(servers)
-    if audit is None or check_replicas(servers, faults) is not None:
+    if audit is None:
+        if any(result.probe == AGREES and not result.has_passed for result in servers.probes):
+            yield Gap("The final audit of the replicas did not finish.", "Look at the servers' logs.")
         return
     if audit.silent:
         yield Gap(

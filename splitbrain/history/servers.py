@@ -31,7 +31,8 @@ CLUSTER: Final = ""
 READY: Final = "ready"
 RUNS: Final = "runs"
 LISTENS: Final = "listens"
-"""The names of three probes (`harness/runs/probes.py`)."""
+AGREES: Final = "agrees"
+"""The names of probes (`harness/runs/probes.py`, `harness/runs/monitors/audits.py`)."""
 KILLED: Final = 137
 """The exit status after SIGKILL."""
 CRASHED: Final = frozenset({132, 133, 134, 135, 136, 139, 159})

@@ -9,6 +9,7 @@ from splitbrain.harness.runs.audit import Auditor, can_audit, limit_final_audit_
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.recovery import Probe
+from splitbrain.history.servers import AGREES
 
 
 class AuditMonitor(Monitor):
@@ -46,7 +47,7 @@ class AuditMonitor(Monitor):
 class Agrees(Probe):
     """The replicas hold the same data. `harness/health/replicas.py` analyzes the audit that this records."""
 
-    name = "agrees"
+    name = AGREES
     phase = "quiet"
 
     def __init__(self, run: Controls, auditor: Auditor) -> None:
