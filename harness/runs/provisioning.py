@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, nullcontext
 
 from splitbrain.archive.store import Run
@@ -14,7 +14,7 @@ from splitbrain.harness.runs.deadlines import DEADLINES_S, deadline
 from splitbrain.harness.runs.kept_files import copy_folders, storing_redacted
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.interfaces.environment_kind import Environment
-from splitbrain.interfaces.protocols import CLIENTS, Cluster
+from splitbrain.interfaces.protocols import CLIENTS, Cluster, StopsProcesses
 
 
 @asynccontextmanager
@@ -60,3 +60,23 @@ def reporting_full_disk(cluster: Cluster) -> Iterator[None]:
     full_disk = cluster.find_full_disk()
     if full_disk:
         raise InfrastructureError(full_disk)
+
+
+def restart_servers(test: Test, nodes: Sequence[str], run_id: str) -> None:
+    """Between two runs, stop and start some servers of a cluster that we attach to, one after another.
+
+    Raises:
+        InfrastructureError: That failed. The undo log has started what was stopped.
+    """
+
+    async def restart() -> None:
+        environment = test.build_environment()
+        async with environment.cluster(test.system, test.plan.node_names(), test.settings, run_id) as cluster:
+            processes = cluster.processes
+            assert processes is not None
+            stop = processes.stop if isinstance(processes, StopsProcesses) else processes.kill
+            for node in nodes:
+                await stop(node)
+                await processes.start(node)
+
+    asyncio.run(restart())

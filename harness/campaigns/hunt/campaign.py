@@ -33,7 +33,7 @@ from splitbrain.harness.campaigns.headroom import JobRange
 from splitbrain.harness.campaigns.hunt import time_use
 from splitbrain.harness.campaigns.hunt.faults import NO_FAULTS
 from splitbrain.harness.campaigns.hunt.instruments import TRACER
-from splitbrain.harness.campaigns.hunt.liveness import choose_recovery_limit_s
+from splitbrain.harness.campaigns.hunt.liveness import choose_recovery_limit_s, may_rerun
 from splitbrain.harness.campaigns.hunt.record import make_hunt_record
 from splitbrain.harness.campaigns.hunt.rounds import (
     Draw,
@@ -45,6 +45,7 @@ from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import INCONCLUSIVE_CODE, CampaignResult, RunTally
+from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.publishing.records import read_story
 from splitbrain.harness.runs.promises import uses_data_folder
 from splitbrain.plan import Plan
@@ -159,6 +160,8 @@ class Hunt(Campaign):
         self._options = options
         self._on_round = on_round
         self._is_simulated = self.swarm.test.environment.is_simulated
+        self._may_kill = any(find_fault(kind).effect == "kills" for kind in self.swarm.plan.nemesis)
+        self._may_rerun = may_rerun(self.swarm.test)
         default_limit_s = math.inf if options.rounds else DEFAULT_LIMIT_S
         self._limit_s = options.time_limit_s or default_limit_s
         self._last_number = options.rounds or math.inf
@@ -237,6 +240,7 @@ class Hunt(Campaign):
             problems=frozenset(self._problems),
             may_be_unsupported=self.swarm.chooses_workload,
             time_left_s=math.inf if self._is_simulated else self._limit_s - self._elapsed_s(),
+            may_kill=self._may_kill,
         )
 
     def _learn_what_is_needed(self) -> bool:
@@ -319,10 +323,9 @@ class Hunt(Campaign):
             return ""
         number = min(self._due)
         due_s, plan = self._due[number]
-        test = self.swarm.test
-        lifecycle = test.system.lifecycle
-        may_rerun = lifecycle.recovery.kind != "set" and lifecycle.elects and not test.environment.attaches
-        if may_rerun and now_s > due_s + lifecycle.grace_s:
+        lifecycle = self.swarm.test.system.lifecycle
+        rerun_begins_s = due_s + lifecycle.grace_s
+        if self._may_rerun and rerun_begins_s < min(now_s, self._limit_s):
             limit_s = choose_recovery_limit_s(lifecycle)
             return f"round {number} goes on; if its cluster does not recover, a rerun waits {limit_s:g} s"
         if plan.traces_files:

@@ -3,14 +3,15 @@
     a probe timed out ──▶ a control without faults serves ──▶ a rerun with a long --recovery-limit times out again
 
 That rerun replaces the round's run. It has exceeded a declared limit, so it is a liveness violation for `check` and
-`replay` too. Any other rerun is discarded, with the anomalies that only its limit has made.
+`replay` too. So does a rerun with a violation that its limit cannot have caused. Any other rerun is discarded.
+
+On Compose, the services that clients call are restarted before each of these runs, since they may still hang.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Mapping
-from functools import partial
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -23,11 +24,13 @@ from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.recovery import LIVENESS, list_timed_out
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.promises import may_kill_all, promises_of
+from splitbrain.harness.runs.provisioning import restart_servers
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import ProbeResult
 from splitbrain.interfaces.lifecycle import LIMIT_S_MAX, Lifecycle
 from splitbrain.plan import Plan
+from splitbrain.verdicts.guarantees import CONVERGENCE, EVENTUAL
 from splitbrain.verdicts.result import Gap
 
 LIMIT_FACTOR: Final = 3
@@ -36,10 +39,17 @@ WAITED_FACTOR: Final = 1.5
 REAL_RERUNS_MAX: Final = 3
 """A real run does not reproduce exactly. A rerun that recovers at once costs no more than a round."""
 
-OBSTACLES: Final[Mapping[str, Callable[[Test, RecordedRun], bool]]] = {
-    "the hunt cannot start this cluster afresh": lambda test, _run: test.environment.attaches,
+LIMITED_GUARANTEES: Final = (LIVENESS, CONVERGENCE, EVENTUAL)
+"""These can be violated only because a rerun has a limit."""
+
+TEST_OBSTACLES: Final[Mapping[str, Callable[[Test], bool]]] = {
+    "the hunt cannot restart these servers": lambda test: (
+        test.environment.attaches and "processes" not in test.build_environment().faults
+    ),
+    "a system without automatic failover may need an operator": lambda test: not test.system.lifecycle.elects,
+}
+RUN_OBSTACLES: Final[Mapping[str, Callable[[Test, RecordedRun], bool]]] = {
     "it had no fault to recover from": lambda _test, run: not run.faults,
-    "a system without automatic failover may need an operator": lambda test, _run: not test.system.lifecycle.elects,
     "a damaged node may need an operator": lambda _test, run: bool(run.may_stay_down),
     "this system needs an operator if it loses its majority": lambda test, run: (
         not test.system.lifecycle.may_lose_majority and _have_hit_half(run.faults, run.plan)
@@ -51,7 +61,7 @@ OBSTACLES: Final[Mapping[str, Callable[[Test, RecordedRun], bool]]] = {
         not _is_durable(test, run)
     ),
 }
-"""Why a failure to recover is never confirmed."""
+"""Why a failure to recover is not confirmed: in any run of a test, and in one run."""
 
 
 class Confirmation(NamedTuple):
@@ -59,7 +69,7 @@ class Confirmation(NamedTuple):
 
     Attributes:
         sentences: For the report; () if there was nothing to confirm.
-        rerun: If it is confirmed, the violation that is now in the round's directory.
+        rerun: The violation that is now in the round's directory, if there is one.
         limit_s: The recovery limit of that run.
         is_interrupted: Whether the worker was told to stop meanwhile.
     """
@@ -79,22 +89,37 @@ def find_recovery_gap(finished: FinishedRun) -> Gap | None:
     return gaps[0]
 
 
-def confirm_failure_to_recover(first: FinishedRun, context: WorkerContext, *, has_time: bool) -> Confirmation:
-    """Make the control and the reruns, if a probe of this run timed out without a declared limit."""
+def may_rerun(test: Test) -> bool:
+    """Whether a failure to recover can be confirmed in some runs of this test."""
+    is_declared = test.system.lifecycle.recovery.kind == "set"
+    return not is_declared and not any(applies(test) for applies in TEST_OBSTACLES.values())
+
+
+def confirm_failure_to_recover(
+    first: FinishedRun, context: WorkerContext, *, has_time: bool, may_kill: bool
+) -> Confirmation:
+    """Make the control and the reruns, if a probe of this run timed out without a declared limit.
+
+    Args:
+        has_time: Whether the hunt's time limit is still ahead.
+        may_kill: Whether the hunt's faults may kill servers. If not, no server that faults aim at is restarted.
+    """
     if first.test.system.lifecycle.recovery.kind == "set" or not _list_timed_out(first):
         return Confirmation()
     if obstacle := _find_obstacle(first):
         return Confirmation((f"It was not rerun: {obstacle}.",))
     if not has_time:
         return Confirmation(("It was not rerun: the hunt's --time-limit had passed.",))
+    restarted = _choose_restarts(first.test, may_kill=may_kill)
     try:
         plan = replace(first.plan, faults=(), watch_files=first.plan.traces_files)
+        _restart(first.test, restarted, context)
         control = context.execute_aside(resolve(plan, base_image=first.test.base_image))
         if control.result.interrupted:
             return Confirmation(is_interrupted=True)
         if not _has_served_to_the_end(control):
             return Confirmation(("It was not rerun: a control run without faults did not serve to its end either.",))
-        return _rerun(first, context)
+        return _rerun(first, restarted, context)
     except (SplitbrainError, OSError) as error:  # the round must not be lost over this
         return Confirmation((f"It could not be rerun. {error}",))
 
@@ -116,7 +141,20 @@ def with_recovery_limit(plan: Plan, limit_s: float) -> Plan:
     return replace(plan, options={**plan.options, "recovery_limit": limit_s})
 
 
-def _rerun(first: FinishedRun, context: WorkerContext) -> Confirmation:
+def _choose_restarts(test: Test, *, may_kill: bool) -> list[str]:
+    """Choose the nodes to restart before a run. In most environments, each run gets a new cluster."""
+    if not test.environment.attaches:
+        return []
+    return [node for node in test.plan.called_nodes() if may_kill or node not in test.plan.hit_nodes()]
+
+
+def _restart(test: Test, nodes: Sequence[str], context: WorkerContext) -> None:
+    if nodes:
+        context.watchdog.on_phase("provision")
+        restart_servers(test, nodes, context.run.run_id)
+
+
+def _rerun(first: FinishedRun, restarted: Sequence[str], context: WorkerContext) -> Confirmation:
     waited_s = _measure_wait_s(_list_timed_out(first))
     limit_s = choose_recovery_limit_s(first.test.system.lifecycle, waited_s)
     plan = with_recovery_limit(first.plan, limit_s)
@@ -124,17 +162,21 @@ def _rerun(first: FinishedRun, context: WorkerContext) -> Confirmation:
     reruns_max = 1 if first.test.environment.is_simulated else REAL_RERUNS_MAX
     for number in range(1, reruns_max + 1):
         test = resolve(plan, base_image=first.test.base_image)
-        rerun = context.execute_aside(test, replaces_run=partial(_reproduces, first))
+        _restart(test, restarted, context)
+        rerun = context.execute_aside(test, replaces_run=lambda run: _reproduces(first, run) or _has_other_bug(run))
         if rerun.result.interrupted:
             return Confirmation(is_interrupted=True)
+        why = f"The hunt saw no recovery in {waited_s:.0f} s, so it chose {option} and reran the plan."
         if _reproduces(first, rerun):
             sentences = (
-                f"The hunt saw no recovery in {waited_s:.0f} s, so it chose {option} and reran the plan.",
-                f"It reproduced in 1 of {format_count(number, 'rerun')}:"
-                f" no recovery in {_measure_wait_s(_list_timed_out(rerun)):.0f} s.",
+                why,
+                f"It reproduced on rerun {number}: no recovery in {_measure_wait_s(_list_timed_out(rerun)):.0f} s.",
                 "A control run without faults served to its end.",
                 *_quote_lost_log_lines(first, rerun),
             )
+            return Confirmation(sentences, rerun, limit_s)
+        if _has_other_bug(rerun):
+            sentences = (why, f"Rerun {number} found this violation instead.", *_quote_lost_log_lines(first, rerun))
             return Confirmation(sentences, rerun, limit_s)
         if _has_served_to_the_end(rerun) and (took_s := _measure_wait_s(_list_required(rerun))) > waited_s:
             return Confirmation((f"It may only be slow: a rerun with {option} served after {took_s:.0f} s.",))
@@ -150,6 +192,13 @@ def _reproduces(first: FinishedRun, rerun: FinishedRun) -> bool:
         and rerun.result.for_campaigns.outcome == "violation"
         and any(anomaly.guarantee == LIVENESS for anomaly in rerun.anomalies())
     )
+
+
+def _has_other_bug(rerun: FinishedRun) -> bool:
+    """Whether an anomaly counts that needs no limit. A log line does not end the reruns: the first run may have it."""
+    counting = {finding.kind.name for finding in rerun.result.findings if finding.promised is not False}
+    guarantees = {anomaly.guarantee for anomaly in rerun.anomalies() if anomaly.name in counting}
+    return bool(guarantees - {*LIMITED_GUARANTEES, LOG_PATTERN})
 
 
 def _quote_lost_log_lines(first: FinishedRun, rerun: FinishedRun) -> list[str]:
@@ -193,7 +242,9 @@ def _measure_wait_s(results: Iterable[ProbeResult]) -> float:
 
 def _find_obstacle(finished: FinishedRun) -> str:
     run = _read(finished)
-    return next((reason for reason, applies in OBSTACLES.items() if applies(finished.test, run)), "")
+    reasons = [reason for reason, applies in TEST_OBSTACLES.items() if applies(finished.test)]
+    reasons += [reason for reason, applies in RUN_OBSTACLES.items() if applies(finished.test, run)]
+    return reasons[0] if reasons else ""
 
 
 def _have_hit_half(faults: Iterable[FaultWindow], plan: Plan) -> bool:

@@ -194,6 +194,7 @@ class Round(Case[RoundFacts]):
         problems: The same for the reasons why rounds proved nothing.
         may_be_unsupported: Whether the hunt chose the workload, so that a client which lacks it is not an error.
         time_left_s: What was left of the hunt's time limit when the round was drawn.
+        may_kill: Whether any round of the hunt may kill servers.
     """
 
     number: int = 1
@@ -203,6 +204,7 @@ class Round(Case[RoundFacts]):
     problems: frozenset[Problem] = frozenset()
     may_be_unsupported: bool = False
     time_left_s: float = math.inf
+    may_kill: bool = False
 
     is_always_kept: ClassVar[bool] = False
 
@@ -228,7 +230,7 @@ class Round(Case[RoundFacts]):
         if self._needs_confirmation(finished):
             stopwatch.on_phase("repeating findings")
             has_time = clock.monotonic_ns() / 1e9 < deadline_s
-            confirmation = confirm_failure_to_recover(finished, context, has_time=has_time)
+            confirmation = confirm_failure_to_recover(finished, context, has_time=has_time, may_kill=self.may_kill)
             finished = confirmation.rerun or finished
 
         new_anomalies = {

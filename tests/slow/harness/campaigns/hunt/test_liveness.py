@@ -19,6 +19,7 @@ from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.faults import FaultWindow
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.plan.plan import Service as ComposeService
 from splitbrain.verdicts.hunt import NOT_RECOVERED
 from tests.support.scripted_service import NEVER, Service, build_plan, build_test, now_s
 
@@ -83,6 +84,26 @@ def test_an_unconfirmed_round_keeps_its_first_run(hunt, scripts, words):
     assert "recovery_limit" not in result.run.plan().options
 
 
+def test_a_rerun_that_recovers_is_kept_if_it_has_another_violation(hunt):
+    result = hunt(read_only(), {}, {"lags_s": {"n2": 2}})
+    assert "linearizability" in {broken.guarantee for broken in result.facts.broken}
+    assert result.run.result().outcome == "violation"
+    assert "Rerun 1 found this violation instead." in read_story(result.run).tried
+
+
+def test_only_called_services_are_restarted_and_only_if_the_faults_allow_it():
+    def choose(*services, may_kill):
+        plan = msgspec.structs.replace(PLAN, services=services)
+        test = replace(build_test(plan, Service()), environment=environment_traits("compose"))
+        return liveness._choose_restarts(test, may_kill=may_kill)
+
+    app = ComposeService(name="app", is_called=True, is_hit=False)
+    database = ComposeService(name="db", is_called=False, is_hit=True)
+    assert choose(app, database, database, may_kill=False) == choose(app, database, database, may_kill=True) == ["n1"]
+    assert choose(may_kill=True) == ["n1", "n2", "n3"]
+    assert choose(may_kill=False) == []
+
+
 def test_a_log_line_does_not_hide_the_hang(hunt):
     result = hunt(*[read_only()] * 3, lifecycle=Lifecycle(crash_log="ready"))
     assert {broken.anomaly for broken in result.facts.broken} == {"log-line", "no-recovery"}
@@ -103,14 +124,16 @@ def test_rounds_that_are_not_rerun(hunt, fields, outcome):
 
 def list_obstacles(test, kind, *nodes, damaged=()):
     run = SimpleNamespace(plan=test.plan, faults=[FaultWindow("fault-1", kind, nodes)], may_stay_down=damaged)
-    return " ".join(reason for reason, applies in liveness.OBSTACLES.items() if applies(test, run))
+    reasons = [reason for reason, applies in liveness.TEST_OBSTACLES.items() if applies(test)]
+    return " ".join(reasons + [reason for reason, applies in liveness.RUN_OBSTACLES.items() if applies(test, run)])
 
 
 def test_systems_that_may_need_an_operator_are_not_confirmed():
     store = resolve({"nodes": 3})
     assert not list_obstacles(store, "power", "n1", "n2", "n3")
     assert "damaged" in list_obstacles(store, "kill", "n1", damaged=["n1"])
-    assert "afresh" in list_obstacles(replace(store, environment=environment_traits("compose")), "kill", "n1")
+    assert "restart" in list_obstacles(replace(store, environment=environment_traits("running")), "kill", "n1")
+    assert not list_obstacles(replace(store, environment=environment_traits("compose")), "kill", "n1")
     assert "failover" in list_obstacles(resolve({"options": {"election": "none"}}), "kill", "n1")
     assert "lose data" in list_obstacles(resolve({"options": {"fsync": "never"}}), "power", "n1")
 

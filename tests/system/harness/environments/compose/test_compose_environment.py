@@ -19,6 +19,8 @@ from splitbrain.harness.environments.compose.environment import ComposeEnvironme
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.faults.nemesis import FaultNemesis
+from splitbrain.harness.runs.provisioning import restart_servers
+from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.system import System
@@ -84,6 +86,20 @@ def test_containers_are_restored_after_partitions_kills_and_pauses(project: Any)
     asyncio.run(main())
     assert states(client, containers) == ["running", "running"]
     assert not client.api.containers(all=True, filters={"label": f"splitbrain.run={RUN_ID}"})  # no helper is left
+
+
+def test_only_the_named_servers_are_restarted_between_runs(project: Any) -> None:
+    client, options, containers = project
+
+    def list_starts() -> list[str]:
+        return [client.api.inspect_container(container)["State"]["StartedAt"] for container in containers.values()]
+
+    before = list_starts()
+    test = resolve({"on": "compose", "options": {**options, "server_port": 7000, "client": "redis://{host}:{port}"}})
+    restart_servers(test, ["n2"], RUN_ID)
+    assert [new != old for new, old in zip(list_starts(), before, strict=True)] == [False, True]
+    assert states(client, containers) == ["running", "running"]
+    assert not any(change.run_id == RUN_ID for change in list_leftovers())
 
 
 HARNESS = """
