@@ -9,7 +9,7 @@ from splitbrain.harness.runs.monitors.monitor import Monitor
 
 
 class LeaderMonitor(Monitor):
-    """Fault scenarios wait for elections. Other faults need it if they aim at a leader that the system does not name.
+    """Tracks the leader, for scenarios and for faults that target a leader which the system does not name.
 
     Where there may be several leaders, a counterexample needs the shard of each.
     """

@@ -1,7 +1,9 @@
 """The samples of ARCHITECTURE.md work if they are registered as it says."""
 
+import re
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
+from pathlib import Path
 from typing import ClassVar
 
 from splitbrain import run_plan
@@ -16,6 +18,7 @@ from splitbrain.harness.runs.recovery import Probe
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Gap
+from tests.support.scripted_service import Service, run_service
 
 
 def skewed_leases(run: CheckedRun) -> Iterator[Exemption]:
@@ -41,13 +44,13 @@ def _need_a_sample(run: RecordedRun) -> Iterator[Gap]:
 
 
 class Sampler(Monitor):
-    """Records who leads at the end of the main phase."""
+    """Records who leads at the end of the main phase, in runs with faults."""
 
     requirements: ClassVar[Mapping[str, Requirement]] = {"samples": Requirement([_need_a_sample])}
 
     @staticmethod
     def applies_to(plan: Plan) -> bool:
-        return "membership" in plan.nemesis
+        return bool(plan.nemesis)
 
     @asynccontextmanager
     async def during_main(self) -> AsyncIterator[None]:
@@ -71,3 +74,25 @@ def test_the_probe_and_the_monitor_take_part_in_a_run(monkeypatch):
     finished.assert_valid()
     assert finished.servers.probes[-1].probe == "has leader"
     assert [op.value for op in finished.history.fault_events if op.f == "sample"] == [finished.servers.leaders[-1]]
+
+
+def test_a_run_is_untested_if_the_probe_fails_or_the_sample_is_missing(monkeypatch, tmp_path):
+    async def name_no_leader(_self, _cluster):
+        return None
+
+    monkeypatch.setattr(Service, "leader", name_no_leader)
+    monkeypatch.setattr(controller, "PROBES", [*controller.PROBES, HasLeader])
+    monkeypatch.setattr(catalogue, "MONITORS", [Sampler])
+    monkeypatch.setattr(Sampler, "during_main", Monitor.during_main)
+    result = run_service(Service(), tmp_path).result
+    assert result.outcome == "untested"
+    details = " ".join(gap.detail for gap in result.gaps if not gap.is_tolerated)
+    assert "no node leads" in details
+    assert "No sample was taken." in details
+
+
+def test_this_file_has_the_samples_of_the_page():
+    page = (Path(__file__).parents[3] / "ARCHITECTURE.md").read_text(encoding="utf-8")
+    samples = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+    assert len(samples) == 3
+    assert all(sample in Path(__file__).read_text(encoding="utf-8") for sample in samples)
