@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
+from splitbrain.harness.health.baseline import Access, Series, collect_series
 from splitbrain.harness.health.coverage import count_errors
 from splitbrain.harness.health.exemptions import may_stay_down
 from splitbrain.harness.health.recovery_times import FaultRecovery, list_recovery_times
@@ -79,6 +80,10 @@ class RecordedRun:
     @property
     def probes(self) -> Sequence[ProbeResult]:
         return () if self.servers is None else self.servers.probes
+
+    @cached_property
+    def series(self) -> dict[Access, list[Series]]:
+        return collect_series(self.history.events)
 
     @cached_property
     def recovery_times(self) -> list[FaultRecovery]:

@@ -163,7 +163,8 @@ def _find_late_recoveries(run: RecordedRun, limit: Limit) -> Iterator[Anomaly]:
             yield _report_overrun(NO_RECOVERY, f"{each.describe()}.", limit)
             continue
         assert each.fault.stop_ns is not None
-        for node, seconds in measure_absences(run.history, each.access, each.fault.stop_ns / 1e9, run.probes):
+        healed_s = each.fault.stop_ns / 1e9
+        for node, seconds in measure_absences(run.series[each.access], each.access, healed_s, run.probes):
             if seconds > limit.seconds:
                 sentence = f"{node} served no {each.access} for {seconds:.2f} s after {each.fault.id} was healed."
                 yield _report_overrun(NO_RECOVERY, sentence, limit, node)

@@ -153,13 +153,12 @@ def _skip_reconnects(attempts: Sequence[Attempt], healed_s: float) -> list[Attem
 
 
 def measure_absences(
-    history: History, access: Access, healed_s: float, probes: Sequence[ProbeResult]
+    series: Sequence[Series], access: Access, healed_s: float, probes: Sequence[ProbeResult]
 ) -> Iterator[tuple[str, float]]:
     """Yield each node that served before the faults, with the seconds for which it served nothing after `healed_s`.
 
     The success rate of a large cluster hardly shows one such node.
     """
-    series = collect_series(history.events)[access]
     attempts = sorted((one for each in series for one in each.between(healed_s)), key=lambda one: one.invoked_s)
     for node in find_serving_nodes(series):
         own = _skip_reconnects([attempt for attempt in attempts if attempt.node == node], healed_s)
