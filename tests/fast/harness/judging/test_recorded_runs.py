@@ -1,5 +1,7 @@
 """What was learned about correct and broken servers, as one table: `tests/support/recordings/table.txt`."""
 
+import gzip
+
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
@@ -55,3 +57,12 @@ def test_a_campaign_does_not_pass_if_a_further_check_is_undecided(tmp_path, monk
         monkeypatch.setattr(without_reads, "recheck", lambda *_arguments: ("it is wrong", ""))
     result = analyze(copy_recording(name, tmp_path))
     assert result.for_campaigns.outcome == "inconclusive"
+
+
+def test_a_run_with_a_truncated_archive_names_the_damage(tmp_path, capsys):
+    run = copy_recording("healthy", tmp_path)
+    history = run.path / "history.jsonl"
+    history.with_suffix(".jsonl.gz").write_bytes(gzip.compress(history.read_bytes())[:-40])
+    history.unlink()
+    assert main(["check", str(run.path)]) not in (0, 1)
+    assert "compressed data is damaged" in " ".join("".join(capsys.readouterr()).split())

@@ -58,6 +58,7 @@ def test_removing_one_fault_leaves_the_others_unchanged():
     fewer = msgspec.structs.replace(exact, faults=exact.faults[1:])
     after = run_plan(fewer).exact
     partitions = [(fault.draw, fault.hit) for fault in exact.faults[1:] if fault.kind == "partition"]
+    assert partitions
     assert [(fault.draw, fault.hit) for fault in after.faults if fault.kind == "partition"] == partitions
 
 
