@@ -130,6 +130,7 @@ class LockWorkload(Workload):
         Option("intruders", 0.1, "share of releases with a stale token"),
     )
     varies = {"keys": (3, 1), "ops-per-key": (200, 10), "intruders": (0.1, 0.5)}
+    allows_further_writes = True
 
     def header(self, plan: Plan) -> Header:
         return Header(splitbrain=1, model="lock", workload=self.name, plan=plan.digest())

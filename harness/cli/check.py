@@ -228,7 +228,9 @@ def _check(options: CheckOptions, progress: Progress) -> CheckResult:
     path = options.path
     if options.sessions:
         parse_session_definition(options.sessions)  # refuses a mistake before anything is read
-    run = open_run(path) if (path / "plan.json").is_file() else None
+    # Without its plan, a run would be checked as a plain history, and would pass despite a crash or a hang.
+    is_run = any((path / name).is_file() for name in ("plan.json", "log.jsonl"))
+    run = open_run(path) if is_run else None
     try:
         if run is not None:
             from splitbrain.harness.cli.check_run import check_run  # it loads what runs need

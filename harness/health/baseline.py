@@ -7,8 +7,8 @@ scores `-threshold`, so the sum rises while the success rate is above the thresh
 is decided once the sum leaves a band around zero (Wald's sequential test, 1945). So neither a lucky success nor a few
 errors decide it.
 
-A CAS mismatch or an aborted transaction counts as served: the system processed the request. But if nothing commits any
-more, as with a lock that is never released, the aborts are failures.
+A CAS mismatch, a lock that is held or an aborted transaction counts as served: the system processed the request. But if
+nothing commits any more, as with a row that stays locked, the aborts are failures.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import math
 import re
 from bisect import bisect_left
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal, NamedTuple
 
@@ -43,10 +43,21 @@ ABORTS_FACTOR: Final = 5
 """By chance, a run of aborts is hardly this many times as long as the longest before it."""
 NOTICEABLE_SCORE: Final = 1.5
 """Failures that cost less, such as two with a perfect baseline, do not prolong a time to recover."""
-REJECTION: Final = re.compile("mismatch|insufficient(?:$|:|.funds|.balance)|absent|overflow|too-large", re.IGNORECASE)
-"""Matches the start of an error that the stored data explains."""
+REJECTIONS: Final[Mapping[str, re.Pattern[str]]] = {
+    f: re.compile(pattern, re.IGNORECASE)
+    for f, pattern in {
+        "cas": "mismatch",
+        "transfer": "insufficient(?:$|:|.funds|.balance)",
+        "acquire": "held",
+        "write": "absent$",
+        "increment": "overflow$",
+        **dict.fromkeys(("append", "add", "enqueue", "txn"), "too-large$"),
+    }.items()
+}
+"""For each operation, the start of an error that the stored data explains."""
 ABORT: Final = re.compile(
-    r"^(?:abort|conflict|http-409)|\b(?:40001\b|40P01\b|deadlock|could not serialize|serialization|write ?conflict)",
+    r"^(?:abort|conflict|mismatch|http-409)"
+    r"|\b(?:40001\b|40P01\b|deadlock|could not serialize|serialization|write ?conflict)",
     re.IGNORECASE,
 )
 """Matches an error that concurrent operations explain."""
@@ -139,7 +150,8 @@ def is_served(completion: Op) -> bool:
     if completion.type != "fail":
         return completion.type == "ok"
     error = completion.error or ""
-    return bool(REJECTION.match(error) or ABORT.search(error))
+    rejection = REJECTIONS.get(completion.f)
+    return bool((rejection and rejection.match(error)) or ABORT.search(error))
 
 
 def is_abort(completion: Op) -> bool:
@@ -194,10 +206,10 @@ def _discount_final_aborts(attempts: list[Attempt]) -> list[Attempt]:
 
 
 def _find_access(invocation: Op) -> Access | None:
-    """Locks, dequeues and streams are neither: a healthy system may reject them for any length of time."""
+    """Releases, dequeues and streams are neither: a healthy system may reject them for any length of time."""
     if invocation.f in HARMLESS_READS and is_read_only(invocation):
         return "reads"
-    return "writes" if invocation.f in WRITES or invocation.f in ("txn", "generate") else None
+    return "writes" if invocation.f in WRITES or invocation.f in ("txn", "generate", "acquire") else None
 
 
 def _build_series(attempts: list[Attempt], first_fault: float) -> Series:

@@ -70,6 +70,11 @@ class RecordedService:
         was_reliable = series.threshold >= RELIABLE_THRESHOLD
         return (was_reliable and has_only_failed) or series.rate_at_end(series.attempts) == "degraded"
 
+    def is_unconfirmed(self, series: Series, node: str) -> bool:
+        """Whether an operation was reliable at a node, or in the CLUSTER, and has not committed since the faults."""
+        was_reliable = series.threshold >= RELIABLE_THRESHOLD and bool(_select(series.baseline, node))
+        return was_reliable and not any(each.has_committed for each in _select(series.between(self.healed_s), node))
+
     def list_degraded(self, series: Series, node: str) -> Sequence[Attempt]:
         """Return the attempts which show that a node, or the CLUSTER, was degraded at the end; [] if too few do."""
         attempts = self._list_degraded_in_cluster(series) if node == CLUSTER else self._list_degraded_at(series, node)

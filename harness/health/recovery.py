@@ -45,6 +45,7 @@ from splitbrain.history.exit_reasons import make_signature
 from splitbrain.history.final_answers import (
     HARMLESS_READS,
     find_lapsed,
+    find_unproven,
 )
 from splitbrain.history.op import FINAL_READS
 from splitbrain.history.operations import INFO, OK
@@ -159,7 +160,7 @@ def _find_late_recoveries(run: RecordedRun, limit: Limit) -> Iterator[Anomaly]:
     for each in run.recovery_times:
         if not each.is_last or _find_exemption(each.access, CLUSTER, run):
             continue
-        if each.seconds > limit.seconds:
+        if each.proven_s > limit.seconds:
             yield _report_overrun(NO_RECOVERY, f"{each.describe()}.", limit)
             continue
         assert each.fault.stop_ns is not None
@@ -253,12 +254,18 @@ def _need_responsive_nodes(run: RecordedRun) -> Iterator[Gap]:
     lapsed = []
     if run.final_answers.serving:
         lapsed = [node for node in find_lapsed(run.history.events, run.final_answers) if node not in settled]
+    unproven = []
+    if run.faults:
+        unproven = [node for node in find_unproven(run.history.events, run.final_answers) if node not in settled]
 
     if silent:
         yield Gap(f"{', '.join(silent)} answered none of the final reads, not even with an error.", ADVICE_LOOK_OR_WAIT)
     elif lapsed:
         detail = f"{', '.join(lapsed)} served reads before the faults, but none of the final reads."
         yield Gap(detail, ADVICE_LOOK_OR_WAIT)
+    elif unproven:
+        detail = f"{', '.join(unproven)} served none of the final reads, although several other nodes did."
+        yield Gap(detail, "Look at the servers' logs. If a node never serves, give it a client before the first fault.")
     elif late:
         yield Gap(f"{', '.join(late)} served again only after the final reads.", is_tolerated=True)
     elif find_unready(run.history.fault_events):
@@ -277,15 +284,19 @@ def _note_recovery_after_workload(run: RecordedRun) -> Iterator[Gap]:
 
 
 def _note_untested_limit(run: RecordedRun) -> Iterator[Gap]:
-    """Nothing may be written between the main phase and the final reads, and a declared limit can expire then."""
-    if run.servers is None or run.servers.recovery.kind != "set" or not run.faults or not _has_passed("writes", run):
+    """A declared limit can expire while clients wait for lost requests, or after the main phase, when nobody writes."""
+    if run.servers is None or run.servers.recovery.kind != "set" or not run.faults:
         return
-    limit = run.servers.recovery
-    last_times = [each for each in run.recovery_times if each.is_last and each.access == "writes"]
-    is_decided = any(each.was_seen or each.seconds > limit.seconds for each in last_times)
-    if not is_decided and any(each.probe == "writes" and each.waited_s > limit.seconds for each in run.probes):
-        detail = f"Writes recovered, but nothing shows that they did within {limit.seconds:g} s: too few were tried."
-        yield Gap(detail, is_tolerated=True, caveat="the recovery limit was not tested for writes")
+    limit_s = run.servers.recovery.seconds
+    for access in ACCESSES:
+        last_times = [each for each in run.recovery_times if each.is_last and each.access == access]
+        if not _has_passed(access, run) or any(each.proven_s > limit_s for each in last_times):
+            continue
+        was_unused = access == "writes" and not any(each.was_seen for each in last_times)
+        was_probed_late = any(each.probe == access and each.waited_s > limit_s for each in run.probes)
+        if (was_unused and was_probed_late) or any(each.seconds > limit_s for each in last_times):
+            detail = f"Too few {access} were tried to show that they recovered within {limit_s:g} s."
+            yield Gap(detail, is_tolerated=True, caveat=f"the recovery limit was not tested for {access}")
 
 
 def _has_passed(probe: str, run: RecordedRun) -> bool:

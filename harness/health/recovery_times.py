@@ -22,16 +22,17 @@ from splitbrain.history import History
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.functions import is_read_only
 from splitbrain.history.op import FINAL_READS, Op
-from splitbrain.history.servers import ProbeResult
+from splitbrain.history.servers import CAUGHT_UP, ProbeResult
 
 UNOBSERVED_S_MAX: Final = 1.0
 """If nothing was tried for longer before the first success, it is unknown when the recovery came."""
 
 
 class RecoveryTime(NamedTuple):
-    """How long reads or writes stayed degraded after a fault. Unless they `have_recovered`, it is a lower bound."""
+    """What the history shows of one recovery. The times are those of a `FaultRecovery`."""
 
     seconds: float
+    proven_s: float
     have_recovered: bool
 
 
@@ -40,12 +41,15 @@ class FaultRecovery(NamedTuple):
 
     Attributes:
         seconds: From the healing until they were back at their baseline. A lower bound unless that `was_seen`.
+        proven_s: The part of it in which the system was certainly degraded. The rest is time in which clients waited
+            for a response that never came, while new requests might have succeeded.
         is_last: Whether no further fault followed.
     """
 
     fault: FaultWindow
     access: Access
     seconds: float
+    proven_s: float
     was_seen: bool
     is_last: bool
 
@@ -76,12 +80,20 @@ def list_recovery_times(
         for access in ACCESSES:
             measured = _measure_recovery(series[access], healed_s, next_fault_ns / 1e9)
             was_seen = measured is not None and measured.have_recovered
-            bounds_s = [] if measured is None else [measured.seconds]
-            if is_last and not was_seen:
-                bounds_s += [each.failed_s - healed_s for each in probes if each.probe == access and each.failed_s]
-            if bounds_s:
-                times.append(FaultRecovery(fault, access, max(bounds_s), was_seen, is_last))
+            probed_s = _list_probed_s(probes, access, healed_s) if is_last and not was_seen else []
+            if measured is not None:
+                seconds = max([measured.seconds, *probed_s])
+                proven_s = max([measured.proven_s, *probed_s])
+                times.append(FaultRecovery(fault, access, seconds, proven_s, was_seen, is_last))
+            elif probed_s:
+                times.append(FaultRecovery(fault, access, max(probed_s), max(probed_s), was_seen, is_last))
     return times
+
+
+def _list_probed_s(probes: Sequence[ProbeResult], access: Access, healed_s: float) -> list[float]:
+    """List how long after the healing each probe last saw these operations fail. The wait for replicas also reads."""
+    names = (access, CAUGHT_UP) if access == "reads" else (access,)
+    return [each.failed_s - healed_s for each in probes if each.probe in names and each.failed_s]
 
 
 def _measure_recovery(series: Sequence[Series], healed_s: float, until_s: float) -> RecoveryTime | None:
@@ -113,12 +125,15 @@ def _measure_recovery(series: Sequence[Series], healed_s: float, until_s: float)
     later = [attempt for attempt in attempts if attempt.invoked_s >= degraded_until_s]
     served_s = min((attempt.completed_s for attempt in later if attempt.is_served), default=math.inf)
     end_s = min(served_s, until_s)
-    waits_s = [min(attempt.completed_s, end_s) - attempt.invoked_s for attempt in later if attempt.invoked_s <= end_s]
+    waiting = [attempt for attempt in later if attempt.invoked_s <= end_s]
+    waits_s = [min(attempt.completed_s, end_s) - attempt.invoked_s for attempt in waiting]
     seconds = degraded_until_s - healed_s + max(waits_s)
+    served_waits_s = [wait_s for wait_s, attempt in zip(waits_s, waiting, strict=True) if attempt.is_served]
+    proven_s = degraded_until_s - healed_s + max(served_waits_s, default=0.0)
     is_exact = served_s < min(until_s, healed_s + seconds + UNOBSERVED_S_MAX)
     if not is_exact and seconds < UNOBSERVED_S_MAX and all(attempt.is_served for attempt in attempts):
         return None
-    return RecoveryTime(seconds, have_recovered=is_exact and not is_still_degraded)
+    return RecoveryTime(seconds, proven_s, have_recovered=is_exact and not is_still_degraded)
 
 
 def _skip_reconnects(attempts: Sequence[Attempt], healed_s: float) -> list[Attempt]:
@@ -185,7 +200,8 @@ def collect_workload_series(history: History) -> dict[Access, list[Series]]:
         is_final = False
         for op in history.events:
             is_final = is_final or op.f == FINAL_READS
-            if not (is_final and op.type == "invoke" and op.node and is_read_only(op)):
+            is_final_read = is_final and op.type == "invoke" and (is_read_only(op) or op.f == "acquire")
+            if not (is_final_read and op.node):
                 yield op
 
     return collect_series(select_events())

@@ -9,10 +9,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.base.errors import InfrastructureError
+from splitbrain.harness.health.baseline import is_served
 from splitbrain.harness.runs.recovery import FinalAnswerError, Probe
-from splitbrain.harness.runs.service_probes import Reads, Writes
+from splitbrain.harness.runs.service_probes import CLIENT_ERRORS, Reads, Writes
 from splitbrain.history.final_answers import any_final_read_succeeded
-from splitbrain.history.servers import CLUSTER, LISTENS, READY, RUNNING, RUNS, find_unready
+from splitbrain.history.servers import CAUGHT_UP, CLUSTER, LISTENS, READY, RUNNING, RUNS, find_unready
 
 QUIET_SHARE_MIN: Final = 1 / 3
 """The share of the quiet period that always passes. It gives a restarted node time to start an election."""
@@ -45,7 +46,7 @@ class Ready(Probe):
 class CaughtUp(Probe):
     """Every node that responds has the latest write. If the workload names none, the whole quiet period passes."""
 
-    name = "caught up"
+    name = CAUGHT_UP
     phase = "quiet"
 
     def begin(self) -> None:
@@ -68,7 +69,9 @@ class CaughtUp(Probe):
             return ""
         await asyncio.sleep(self._began_s + QUIET_SHARE_MIN * quiet_s - run.now_s())
         reads = [run.clients.unrecorded.send(name, replace(latest.op, node=name)) for name in nodes]
-        values = [completion.value for completion in await asyncio.gather(*reads) if completion.type == "ok"]
+        completions = await asyncio.gather(*reads)
+        values = [completion.value for completion in completions if completion.type == "ok"]
+        self.saw_outage = not any(is_served(op) or (op.error or "").startswith(CLIENT_ERRORS) for op in completions)
         self._is_silent = not values
         self._awaits_only_copy = 0 < len(values) < len(nodes) and latest.expected not in values
         if not values:

@@ -58,10 +58,12 @@ class Probe:
         name: How the history and the reports call it.
         phase: When it is polled. A probe of "confirm" comes after the final reads, and must pass for the run to be
             valid. Those of "recover" and "quiet" only delay the final reads.
+        saw_outage: Whether its latest failure shows that requests were not served, and not just that a replica lags.
     """
 
     name: str
     phase: Phase = "confirm"
+    saw_outage: bool = True
 
     def __init__(self, run: Controls) -> None:
         self.run = run
@@ -161,7 +163,7 @@ class Recovery:
             if not problem:
                 ending = "passed"
                 break
-            if was_answered:
+            if was_answered and probe.saw_outage:
                 failed_s = asked_s
             is_within_limit = run.now_s() < deadline_s or questions < QUESTIONS_MIN
             has_time = probe.has_time(is_within_limit=is_within_limit)

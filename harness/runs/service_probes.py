@@ -39,6 +39,8 @@ FAILING_TRIAL_S: Final = 2.0
 TRIAL_S: Final = 20.0
 """A trial whose score is negative ends after the first of these times, and any trial after the second. A service that
 is too slow for a decision by then passes if its success rate in the trial is above the threshold."""
+ONE_SUCCESS_SCORE: Final = 0.1
+"""Unless something points to a problem, only the commonest operation needs more than one success."""
 STORES_VALUE: Final = ("write", "put", "append", "add", "enqueue", "push", "send", "w")
 
 
@@ -80,17 +82,22 @@ class _ServiceProbe(Probe):
             if failure := self._find_recorded_failure(node):
                 raise failure
             return ""
-        recorded = self._recorded
-        suspects = list(filter(recorded.is_suspect, recorded.series))
-        needed = RECOVERED_SCORE if suspects or node in self._failed_nodes else LIKELY_SCORE
-        commonest = max(recorded.series, key=_count_successes)
-        if not recorded.is_suspect(commonest) and not recorded.has_recovered(commonest, node):
-            suspects.append(commonest)
-        for series in suspects:
+        for series, needed in self._choose_trials(node):
             if problem := await self._try_nodes(series, [node] if node else self._rank_nodes(series), needed):
                 self._failed_nodes.add(node)
                 return problem
         return ""
+
+    def _choose_trials(self, node: str) -> Iterator[tuple[Series, float]]:
+        """Yield each operation whose recovery the history does not show, with the score that it needs."""
+        recorded = self._recorded
+        is_doubtful = node in self._failed_nodes or any(map(recorded.is_suspect, recorded.series))
+        commonest = max(recorded.series, key=_count_successes)
+        for series in recorded.series:
+            if recorded.is_suspect(series) or (series is commonest and not recorded.has_recovered(series, node)):
+                yield series, RECOVERED_SCORE if is_doubtful else LIKELY_SCORE
+            elif recorded.is_unconfirmed(series, node):
+                yield series, RECOVERED_SCORE if is_doubtful else ONE_SUCCESS_SCORE
 
     def _find_recorded_failure(self, node: str) -> FinalAnswerError | None:
         for series in self._recorded.series:
@@ -176,8 +183,10 @@ def _score(series: Series, completions: Sequence[Op]) -> float:
 
 
 def _renew(invocation: Op, values: Iterator[int]) -> Op:
-    """Copy an operation, with new values for what it stores."""
+    """Copy an operation, with new values for what it stores, or a new lock."""
     value = invocation.value
+    if invocation.f == "acquire":  # the workload's lock may be held for good
+        return Op(f=invocation.f, key=f"probe-{next(values)}", value=value)
     if invocation.f == "txn":
         value = [
             [*step[:-1], next(values)] if _stores_number(step[0], step[-1]) else step for step in list_steps(value)

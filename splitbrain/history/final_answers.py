@@ -10,7 +10,7 @@ the history shows that the node served reads side by side with others, before th
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import groupby
+from itertools import groupby, takewhile
 from typing import Final, NamedTuple
 
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op, encode_canonical
@@ -81,6 +81,20 @@ def find_lapsed(events: Sequence[Op], answers: FinalAnswers) -> list[str]:
     if len(set(readers)) < 2 or len(readers) < SERVED_SHARE_MIN * len(reads):
         return []
     return [node for node in answers.refusals if node in readers]
+
+
+def find_unproven(events: Sequence[Op], answers: FinalAnswers) -> list[str]:
+    """Find the nodes that refused no read before the faults, but all final reads, which others served side by side.
+
+    Such a node is no follower of a leader that alone serves. But if it was never asked, it may be a witness.
+    """
+    if not answers.refusals:
+        return []
+    final = takewhile(lambda op: op.f != FINAL_READS, reversed(events))
+    if not served_side_by_side([op for op in final if op.type == "ok" and op.node and op.f in HARMLESS_READS]):
+        return []
+    earlier = [op for op in _before_faults(events) if op.type in ("fail", "info") and op.f in HARMLESS_READS]
+    return [node for node in answers.refusals if all(op.node != node for op in earlier)]
 
 
 def served_side_by_side(successes: Sequence[Op]) -> bool:

@@ -29,6 +29,7 @@ RUNNING: Final = "running"
 CLUSTER: Final = ""
 """Takes the place of a node's name where the whole cluster is meant."""
 READY: Final = "ready"
+CAUGHT_UP: Final = "caught up"
 RUNS: Final = "runs"
 LISTENS: Final = "listens"
 AGREES: Final = "agrees"
@@ -122,7 +123,7 @@ class ProbeResult(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True)
         is_required: Whether it must pass for the run to be valid.
         problem: A clause that says why it last failed; "" if it passed.
         waited_s: From the end of the last fault, or else of the main phase, until the wait ended.
-        failed_s: When it was last asked and failed, on the history's clock; None if that never happened.
+        failed_s: When it last saw an outage, on the history's clock; None if that never happened.
         last_lines: The end of the node's log, if it did not pass.
     """
 

@@ -5,6 +5,7 @@ import math
 from collections.abc import Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
+from itertools import count
 
 from splitbrain.base.errors import SetupError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
@@ -44,7 +45,7 @@ class Service(System):
     """
 
     name = "scripted"
-    operations = frozenset({"read", "write", "cas"})
+    operations = frozenset({"read", "write", "cas", "acquire", "release"})
 
     error: Callable[[Op, str, float], object] = lambda op, node, seconds: None
     lifecycle: Lifecycle = field(default_factory=Lifecycle)
@@ -59,6 +60,7 @@ class Service(System):
     def __post_init__(self):
         self.lifecycle = replace(self.lifecycle, converges=False)
         self.values = {}
+        self.tokens = count(1)
         self.healed_s = NEVER
 
     @property
@@ -112,6 +114,16 @@ class _Client:
         current = service.values.get(op.key)
         if op.f == "read":
             return op.ok(None if 0 <= service.seconds < service.lags_s.get(node, 0) else current, node=node)
+        if op.f == "acquire":
+            if current is not None:
+                return op.fail("held", node=node)
+            service.values[op.key] = token = next(service.tokens)
+            return op.ok(token, node=node)
+        if op.f == "release":
+            if current != op.value:
+                return op.fail("not-holder", node=node)
+            del service.values[op.key]
+            return op.ok(node=node)
         if op.f == "cas" and current != op.value[0]:
             return op.fail("mismatch", [*op.value, current], node=node)
         service.values[op.key] = op.value[1] if op.f == "cas" else op.value

@@ -66,3 +66,11 @@ def test_a_run_with_a_truncated_archive_names_the_damage(tmp_path, capsys):
     history.unlink()
     assert main(["check", str(run.path)]) not in (0, 1)
     assert "compressed data is damaged" in " ".join("".join(capsys.readouterr()).split())
+
+
+def test_a_run_without_its_plan_is_not_checked_as_a_plain_history(tmp_path, capsys):
+    run = copy_recording("exit", tmp_path)
+    run.log("phase", name="main")
+    (run.path / "plan.json").unlink()
+    assert main(["check", str(run.path)]) == 254
+    assert "no plan.json" in " ".join(capsys.readouterr().err.split())

@@ -17,6 +17,7 @@ from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Thresholds
 from splitbrain.verdicts.result import Gap
+from splitbrain.workloads.lock import WORKLOAD as LOCKS
 from splitbrain.workloads.register import WORKLOAD
 from tests.support.scripted_service import HANGS, NEVER, NODES, TIMES_OUT, Service, run_service
 
@@ -66,6 +67,10 @@ def test_a_healthy_service_is_valid_at_once(tmp_path, after_s):
         ({"functions": WRITES, "nodes": ["n2"]}, 4),
         ({"functions": ["cas"]}, 4),
         ({"functions": ["cas"]}, 0.5),
+        ({"functions": ["cas"]}, 0),
+        ({"functions": ["cas"], "nodes": ["n3"]}, 0),
+        ({"functions": WRITES, "error": "overflow: the queue is full"}, 4),
+        ({"functions": ["write"], "error": "mismatch: cluster id"}, 4),
         ({"functions": WRITES, "error": "insufficient replicas"}, 4),
         ({"functions": WRITES, "error": "conflict: lock held"}, 0),
         ({"functions": WRITES, "error": "conflict: lock held"}, 4),
@@ -121,6 +126,42 @@ def test_probes_continue_the_measurement_that_the_time_limit_cut_off(tmp_path):
     service = Service(failing(WRITES, until_s=8))
     finished = run_service(service, tmp_path, after_s=1, thresholds=Thresholds(recovery_s_max=6))
     assert blamed(finished) == [("slow-recovery", "")]
+
+
+def test_an_outage_of_all_nodes_after_the_workload_exceeds_a_limit(tmp_path):
+    finished = run_service(Service(failing(until_s=12), Lifecycle(recover_s=5)), tmp_path, after_s=0, quiet_s=1)
+    assert blamed(finished) == [("no-recovery", "")]
+
+
+@pytest.mark.parametrize("concurrency", [1, 3])
+def test_waiting_for_a_lost_request_exceeds_no_limit(tmp_path, concurrency):
+    service = Service(failing(until_s=0.5, error=HANGS), Lifecycle(recover_s=5))
+    finished = run_service(service, tmp_path, after_s=15, concurrency=concurrency, op_timeout_s=10.0)
+    finished.assert_valid()
+    assert "The recovery limit was not tested" in finished.result.headline
+
+
+@pytest.mark.parametrize(("from_s", "concurrency", "outcome"), [(0, 2, "untested"), (-NEVER, 3, "valid")])
+def test_a_node_must_serve_like_the_others_unless_it_refused_from_the_start(tmp_path, from_s, concurrency, outcome):
+    service = Service(failing(nodes=["n3"], from_s=from_s))
+    assert run_service(service, tmp_path, concurrency=concurrency).result.outcome == outcome
+
+
+@pytest.mark.parametrize("after_s", [0, 4])
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [
+        (failing(()), []),
+        (failing(["acquire"], ["n2", "n3"], from_s=-NEVER, error="not-leader"), []),
+        (failing(["acquire", "release"]), ["no-recovery"]),
+    ],
+    ids=["healthy", "only the leader serves", "dead"],
+)
+def test_a_lock_service_must_recover(tmp_path, after_s, error, expected):
+    service = Service(error, Lifecycle(recover_s=2), only_leader_answers=True)
+    finished = run_service(service, tmp_path, workload=LOCKS, after_s=after_s)
+    assert {name for name, _ in blamed(finished)} == set(expected)
+    assert finished.result.outcome == ("violation" if expected else "valid")
 
 
 def test_the_result_gives_both_times_to_recover(tmp_path):
