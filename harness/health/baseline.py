@@ -90,11 +90,13 @@ class Series:
     Attributes:
         baseline: Those that completed before the first fault; in a run without faults, the first quarter.
         threshold: The success rate below which the operation is degraded.
+        scope: Words such as " on the key k1", if these are only some of its attempts.
     """
 
     attempts: Sequence[Attempt]
     baseline: Sequence[Attempt]
     threshold: float
+    scope: str = ""
 
     def between(self, start_s: float, end_s: float = math.inf) -> Sequence[Attempt]:
         """Return the attempts that were invoked in this period."""
@@ -138,7 +140,7 @@ class Series:
         """Compare some completions, of which at least one is a failure, with the baseline. Returns a clause."""
         errors = Counter(op.error or "no error message" for op in list_failures(completions))
         [(error, _)] = errors.most_common(1)
-        clause = f'{errors.total()} of {len(completions)} {completions[0].f} operations failed ("{error}")'
+        clause = f'{errors.total()} of {len(completions)} {completions[0].f} operations{self.scope} failed ("{error}")'
         if not self.baseline:
             return clause
         failures = sum(not attempt.is_served for attempt in self.baseline)

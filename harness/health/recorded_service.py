@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import takewhile
 from typing import Final
 
@@ -24,6 +25,7 @@ from splitbrain.history.servers import CLUSTER
 
 OUTAGE_S_MIN: Final = 10.0
 """Shorter outages are ignored: the run may have ended before they did."""
+STUCK_KEYS_MAX: Final = 5
 RELIABLE_THRESHOLD: Final = 0.5
 """An operation with such a threshold nearly always succeeded before the faults."""
 
@@ -74,6 +76,29 @@ class RecordedService:
         """Whether an operation was reliable at a node, or in the CLUSTER, and has not committed since the faults."""
         was_reliable = series.threshold >= RELIABLE_THRESHOLD and bool(_select(series.baseline, node))
         return was_reliable and not any(each.has_committed for each in _select(series.between(self.healed_s), node))
+
+    def list_stuck_keys(self, series: Series) -> list[Series]:
+        """Return a series for each key on which a reliable operation only failed in the end, the longest run first.
+
+        One key of many hardly changes the success rate, yet a lock or a shard may be stuck. An error that also occurred
+        before the faults, such as "not found", shows no such thing.
+        """
+        if series.threshold < RELIABLE_THRESHOLD or not self._faults:
+            return []
+        usual_errors = {attempt.completion.error for attempt in series.baseline if not attempt.is_served}
+        failures_by_key: dict[str, list[Attempt]] = defaultdict(list)
+        for attempt in series.attempts:
+            key = attempt.invocation.key
+            if attempt.is_served:
+                failures_by_key.pop(str(key), None)
+            elif key is not None and attempt.completion.error not in usual_errors:
+                failures_by_key[str(key)].append(attempt)
+        stuck = [
+            replace(series, attempts=failures, scope=f" on the key {key}")
+            for key, failures in failures_by_key.items()
+            if len(failures) >= FAILURES_MIN
+        ]
+        return sorted(stuck, key=lambda each: -len(each.attempts))[:STUCK_KEYS_MAX]
 
     def list_degraded(self, series: Series, node: str) -> Sequence[Attempt]:
         """Return the attempts which show that a node, or the CLUSTER, was degraded at the end; [] if too few do."""

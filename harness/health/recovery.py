@@ -223,7 +223,7 @@ def _advise_on_probe(result: ProbeResult, run: RecordedRun) -> str:
     assert run.servers is not None
     limit = run.servers.recovery
     needs_a_limit = limit.kind != "set" and result in list_timed_out(run)
-    return advise_on_limit(limit) if needs_a_limit else ADVICE_LOOK_OR_WAIT
+    return advise_on_limit(limit) if needs_a_limit else "Look at the servers' logs."
 
 
 def _list_expected_failures(run: RecordedRun) -> Iterator[Gap]:

@@ -123,8 +123,11 @@ def _sum_up_run(
 
     title = results.format_title(plan)
     unpromised = describe_unpromised(checked, findings)
+    result = results.build_result(
+        history, checked.verdicts, decision, title, recorded.faults, plan.nemesis, recorded.recovery_times
+    )
     return msgspec.structs.replace(
-        results.build_result(history, checked.verdicts, decision, title, recorded.faults, planned_kinds=plan.nemesis),
+        result,
         headline=results.write_run_headline(decision, recorded.faults, claims, run.unchecked, unpromised),
         findings=tuple(findings),
         symptoms=tuple(explain_symptoms(checked, findings)),

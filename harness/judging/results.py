@@ -13,6 +13,7 @@ from splitbrain.base.output import escape_unencodable
 from splitbrain.base.system_files import short_name
 from splitbrain.base.words import format_count, join_words
 from splitbrain.harness.health.availability import measure_faults
+from splitbrain.harness.health.recovery_times import FaultRecovery
 from splitbrain.harness.judging.outcome import Decision, decide, format_guarantees
 from splitbrain.history import History
 from splitbrain.history.circumstances import count_hits, list_circumstances
@@ -91,6 +92,7 @@ def build_result(
     title: str,
     faults: Sequence[FaultWindow],
     planned_kinds: Sequence[str] = (),
+    recovery_times: Sequence[FaultRecovery] = (),
 ) -> Result:
     """Fill in the fields that runs and histories from elsewhere share."""
     interrupted, early_end = _find_early_end(history)
@@ -107,7 +109,7 @@ def build_result(
         without_expected=decision.without_expected,
         failure=decision.failure,
         duration_ns=_get_last_event_ns(history),
-        faults=_list_fault_evidence(history, faults),
+        faults=_list_fault_evidence(history, faults, recovery_times),
         coverage=_count_fault_hits(faults, planned_kinds),
         truncated=history.truncated or " ".join(caveats),
         interrupted=interrupted,
@@ -146,7 +148,16 @@ def _count_fault_hits(faults: Sequence[FaultWindow], planned_kinds: Sequence[str
     )
 
 
-def _list_fault_evidence(history: History, faults: Sequence[FaultWindow]) -> tuple[FaultEvidence, ...]:
+def _combine_recovery_s(first_success_s: float | None, times: Sequence[FaultRecovery]) -> float | None:
+    """Return when both reads and writes had recovered; None if one of them was still degraded when last seen."""
+    if first_success_s is None or any(not each.was_seen and each.proven_s > first_success_s for each in times):
+        return None
+    return max([first_success_s, *(each.seconds for each in times)])
+
+
+def _list_fault_evidence(
+    history: History, faults: Sequence[FaultWindow], recovery_times: Sequence[FaultRecovery]
+) -> tuple[FaultEvidence, ...]:
     measures = measure_faults(history, faults)  # one for each fault, or none at all
     offsets_ms: dict[tuple[str, str], float] = {}
     for reading in list_clock_readings(history.fault_events):
@@ -155,6 +166,7 @@ def _list_fault_evidence(history: History, faults: Sequence[FaultWindow]) -> tup
     evidence = []
     for index, fault in enumerate(faults):
         measured = measures[index] if measures else {}
+        own_times = [each for each in recovery_times if each.fault.id == fault.id]
         fault_evidence = FaultEvidence(
             fault=fault.id,
             kind=fault.kind,
@@ -167,7 +179,7 @@ def _list_fault_evidence(history: History, faults: Sequence[FaultWindow]) -> tup
             roles=tuple(fault.roles),
             phase=fault.phase,
             first_success_s=measured.get("failover_s"),
-            recovery_s=measured.get("recovery_s"),
+            recovery_s=_combine_recovery_s(measured.get("recovery_s"), own_times),
             unavailable_s=measured.get("unavailable_s"),
             dip=measured.get("dip"),
             sides=fault.sides,

@@ -200,7 +200,7 @@ class Recovery:
             await servers.look_for_dead()
         if servers.is_in_crash_loop(node):
             return None if has_time and node not in servers.dead else "crash loop"
-        if run.stop_reason or self._cannot_recover(node) or self._is_exempt(probe, node):
+        if run.stop.is_set() or self._cannot_recover(node) or self._is_exempt(probe, node):
             return "abandoned"
         return None if has_time else "timed out"
 

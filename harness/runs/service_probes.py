@@ -57,6 +57,7 @@ class _ServiceProbe(Probe):
         self._recorded = RecordedService(run.recorder.events, self.name, limit_s=self._limit_s, is_driven=run.is_driven)
         self._nodes = [node for node in self._recorded.serving_nodes if node in run.cluster.called] or [CLUSTER]
         self._pause_s = min(1.0, len(self._nodes) / run.test.plan.rate)  # a service may throttle a higher rate
+        self._stuck_keys = [key for series in self._recorded.series for key in self._recorded.list_stuck_keys(series)]
         self._failed_nodes: set[str] = set()
         # Concurrent writes could abort each other.
         self._turn = asyncio.Lock() if self.name == "writes" else nullcontext()
@@ -98,6 +99,8 @@ class _ServiceProbe(Probe):
                 yield series, RECOVERED_SCORE if is_doubtful else LIKELY_SCORE
             elif recorded.is_unconfirmed(series, node):
                 yield series, RECOVERED_SCORE if is_doubtful else ONE_SUCCESS_SCORE
+        for series in self._stuck_keys:
+            yield series, ONE_SUCCESS_SCORE
 
     def _find_recorded_failure(self, node: str) -> FinalAnswerError | None:
         for series in self._recorded.series:
@@ -111,7 +114,7 @@ class _ServiceProbe(Probe):
 
     def _rank_nodes(self, series: Series) -> list[str]:
         """Return the nodes that clients call, beginning with the one that served last."""
-        last = next(attempt.completion.node for attempt in reversed(series.attempts) if attempt.is_served)
+        last = next((attempt.completion.node for attempt in reversed(series.attempts) if attempt.is_served), None)
         return sorted(self.run.cluster.called, key=lambda node: (node in self.run.servers.dead, node != last))
 
     async def _try_nodes(self, series: Series, nodes: Sequence[str], needed: float) -> str:

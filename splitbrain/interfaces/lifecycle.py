@@ -52,7 +52,7 @@ NORMAL_EXITS: Final = Option(
 )
 OPTIONS: Final = (
     _build_time_option("start_limit", "time until a new cluster must be ready"),
-    _build_time_option("recovery_limit", "time until it must be ready after the faults"),
+    _build_time_option("recovery_limit", "time after the faults until reads and writes must succeed again"),
     _build_time_option("stop_limit", "time until a server must exit when asked", STOPPED),
     _build_time_option("election_time", "time that faults wait for a new leader", FAULTS),
     Option("elects", True, "false if nothing replaces a dead leader", applies=FAULTS),

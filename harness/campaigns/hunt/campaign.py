@@ -327,7 +327,7 @@ class Hunt(Campaign):
         rerun_begins_s = due_s + lifecycle.grace_s
         if self._may_rerun and rerun_begins_s < min(now_s, self._limit_s):
             limit_s = choose_recovery_limit_s(lifecycle)
-            return f"round {number} goes on; if its cluster does not recover, a rerun waits {limit_s:g} s"
+            return f"round {number} is overdue; to confirm a hang, each rerun waits up to {limit_s:g} s"
         if plan.traces_files:
             return f"round {number} goes on; if it has a finding, it runs again without {TRACER}"
         return ""

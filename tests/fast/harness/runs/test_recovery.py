@@ -8,6 +8,7 @@ import pytest
 
 from splitbrain.generator import phases
 from splitbrain.harness.health.recorded_run import Requirement
+from splitbrain.harness.runs import controller
 from splitbrain.harness.runs.monitors import catalogue
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probes import SILENCE_S
@@ -164,11 +165,41 @@ def test_a_lock_service_must_recover(tmp_path, after_s, error, expected):
     assert finished.result.outcome == ("violation" if expected else "valid")
 
 
+@pytest.mark.parametrize(("until_s", "outcome"), [(NEVER, "untested"), (9, "valid")])
+def test_every_key_must_recover(tmp_path, until_s, outcome):
+    def find_error(op, node, seconds):
+        return op.f in WRITES and op.key == "k1" and 0 <= seconds < until_s and "locked"
+
+    finished = run_service(Service(find_error), tmp_path, after_s=8)
+    assert finished.result.outcome == outcome
+    assert ("operations on the key k1 failed" in finished.result.reason) == (outcome == "untested")
+
+
+def test_a_fault_has_no_recovery_time_if_only_reads_recovered(tmp_path):
+    [fault] = run_service(Service(failing(WRITES), DECLARED), tmp_path).result.faults
+    assert fault.recovery_s is None
+
+
+def test_the_first_interrupt_ends_the_wait_for_a_probe(tmp_path, monkeypatch):
+    class Interrupted(Probe):
+        name = "interrupted"
+
+        async def ask(self, node):
+            self.run.stop.set()
+            return "not yet"
+
+    monkeypatch.setattr(controller, "PROBES", [Interrupted])
+    [result] = run_service(Service(lifecycle=DECLARED), tmp_path).servers.probes
+    assert result.ending == "abandoned"
+    assert result.waited_s < 10
+
+
 def test_the_result_gives_both_times_to_recover(tmp_path):
     finished = run_service(Service(failing(WRITES, share=0.8, until_s=5)), tmp_path, after_s=10)
     finished.assert_valid()
     [measures] = [verdict.measures for verdict in finished.result.verdicts if verdict.checker == "availability"]
     assert measures["writes_recovery_s_max"] == pytest.approx(4.75, abs=0.3)
+    assert finished.result.faults[0].recovery_s == measures["writes_recovery_s_max"]
     assert "Time to recover: reads 0.00 s, writes 4." in recovery_claim(finished).shown
 
 
