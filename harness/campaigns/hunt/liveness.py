@@ -5,19 +5,20 @@
 That rerun replaces the round's run. It has exceeded a declared limit, so it is a liveness violation for `check` and
 `replay` too. So does a rerun with a violation that its limit cannot have caused. Any other rerun is discarded.
 
-On Compose, the services that clients call are restarted before each of these runs, since they may still hang.
+On Compose, the next run would find the services still hung. So they are restarted after each run that timed out.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from splitbrain.base.errors import SplitbrainError
-from splitbrain.base.words import format_count
+from splitbrain.base.words import format_count, join_words
 from splitbrain.harness.campaigns.cases import WorkerContext
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.health.recorded_run import RecordedRun
@@ -43,9 +44,7 @@ LIMITED_GUARANTEES: Final = (LIVENESS, CONVERGENCE, EVENTUAL)
 """These can be violated only because a rerun has a limit."""
 
 TEST_OBSTACLES: Final[Mapping[str, Callable[[Test], bool]]] = {
-    "the hunt cannot restart these servers": lambda test: (
-        test.environment.attaches and "processes" not in test.build_environment().faults
-    ),
+    "the hunt cannot restart these servers": lambda test: test.environment.attaches and not _can_restart(test),
     "a system without automatic failover may need an operator": lambda test: not test.system.lifecycle.elects,
 }
 RUN_OBSTACLES: Final[Mapping[str, Callable[[Test, RecordedRun], bool]]] = {
@@ -95,31 +94,42 @@ def may_rerun(test: Test) -> bool:
     return not is_declared and not any(applies(test) for applies in TEST_OBSTACLES.values())
 
 
-def confirm_failure_to_recover(
-    first: FinishedRun, context: WorkerContext, *, has_time: bool, may_kill: bool
+def follow_up_hang(
+    first: FinishedRun, context: WorkerContext, *, may_confirm: bool, has_time: bool, may_kill: bool
 ) -> Confirmation:
-    """Make the control and the reruns, if a probe of this run timed out without a declared limit.
+    """If a probe of this run timed out, restart what the next run needs, and try to confirm the hang.
 
     Args:
+        may_confirm: Whether the hunt wants a control and reruns. There are none with a declared limit.
         has_time: Whether the hunt's time limit is still ahead.
         may_kill: Whether the hunt's faults may kill servers. If not, no server that faults aim at is restarted.
     """
-    if first.test.system.lifecycle.recovery.kind == "set" or not _list_timed_out(first):
+    if not _list_timed_out(first):
         return Confirmation()
+    restarter = _Restarter(_choose_restarts(first.test, may_kill=may_kill), context)
+    restarter.restart_if_hung(first)
+    confirmation = Confirmation()
+    if may_confirm and restarter.has_worked and first.test.system.lifecycle.recovery.kind != "set":
+        confirmation = _confirm(first, restarter, context, has_time=has_time)
+    return confirmation._replace(
+        sentences=tuple(filter(None, (*confirmation.sentences, restarter.sentence))),
+        is_interrupted=confirmation.is_interrupted or restarter.is_interrupted,
+    )
+
+
+def _confirm(first: FinishedRun, restarter: _Restarter, context: WorkerContext, *, has_time: bool) -> Confirmation:
     if obstacle := _find_obstacle(first):
         return Confirmation((f"It was not rerun: {obstacle}.",))
     if not has_time:
         return Confirmation(("It was not rerun: the hunt's --time-limit had passed.",))
-    restarted = _choose_restarts(first.test, may_kill=may_kill)
     try:
         plan = replace(first.plan, faults=(), watch_files=first.plan.traces_files)
-        _restart(first.test, restarted, context)
         control = context.execute_aside(resolve(plan, base_image=first.test.base_image))
         if control.result.interrupted:
             return Confirmation(is_interrupted=True)
         if not _has_served_to_the_end(control):
             return Confirmation(("It was not rerun: a control run without faults did not serve to its end either.",))
-        return _rerun(first, restarted, context)
+        return _rerun(first, restarter, context)
     except (SplitbrainError, OSError) as error:  # the round must not be lost over this
         return Confirmation((f"It could not be rerun. {error}",))
 
@@ -142,19 +152,45 @@ def with_recovery_limit(plan: Plan, limit_s: float) -> Plan:
 
 
 def _choose_restarts(test: Test, *, may_kill: bool) -> list[str]:
-    """Choose the nodes to restart before a run. In most environments, each run gets a new cluster."""
-    if not test.environment.attaches:
+    """Choose the nodes to restart after a hang. In most environments, each run gets a new cluster."""
+    if not test.environment.attaches or not _can_restart(test):
         return []
     return [node for node in test.plan.called_nodes() if may_kill or node not in test.plan.hit_nodes()]
 
 
-def _restart(test: Test, nodes: Sequence[str], context: WorkerContext) -> None:
-    if nodes:
-        context.watchdog.on_phase("provision")
-        restart_servers(test, nodes, context.run.run_id)
+@dataclass
+class _Restarter:
+    """Restarts the user's services after a hang. A failure or an interrupt must not lose the finished run.
+
+    Attributes:
+        sentence: Tells the user what was done; "" if nothing was.
+    """
+
+    nodes: Sequence[str]
+    context: WorkerContext
+    sentence: str = ""
+    has_worked: bool = True
+    is_interrupted: bool = False
+
+    def restart_if_hung(self, finished: FinishedRun) -> None:
+        if not self.nodes or not _list_timed_out(finished):
+            return
+        services = finished.plan.find_services()
+        names = join_words(list(dict.fromkeys(services[node].name if services else node for node in self.nodes)))
+        self.context.watchdog.on_phase("provision")
+        try:
+            restart_servers(finished.test, self.nodes, self.context.run.run_id)
+        except KeyboardInterrupt:
+            self.has_worked = False
+            self.is_interrupted = True
+        except (SplitbrainError, OSError) as error:
+            self.has_worked = False
+            self.sentence = f"The hunt tried to restart {names} after the hang, and that failed. {error}"
+        else:
+            self.sentence = f"The hunt restarted {names} after each hang."
 
 
-def _rerun(first: FinishedRun, restarted: Sequence[str], context: WorkerContext) -> Confirmation:
+def _rerun(first: FinishedRun, restarter: _Restarter, context: WorkerContext) -> Confirmation:
     waited_s = _measure_wait_s(_list_timed_out(first))
     limit_s = choose_recovery_limit_s(first.test.system.lifecycle, waited_s)
     plan = with_recovery_limit(first.plan, limit_s)
@@ -162,10 +198,10 @@ def _rerun(first: FinishedRun, restarted: Sequence[str], context: WorkerContext)
     reruns_max = 1 if first.test.environment.is_simulated else REAL_RERUNS_MAX
     for number in range(1, reruns_max + 1):
         test = resolve(plan, base_image=first.test.base_image)
-        _restart(test, restarted, context)
         rerun = context.execute_aside(test, replaces_run=lambda run: _reproduces(first, run) or _has_other_bug(run))
         if rerun.result.interrupted:
             return Confirmation(is_interrupted=True)
+        restarter.restart_if_hung(rerun)
         why = f"The hunt saw no recovery in {waited_s:.0f} s, so it chose {option} and reran the plan."
         if _reproduces(first, rerun):
             sentences = (
@@ -180,6 +216,8 @@ def _rerun(first: FinishedRun, restarted: Sequence[str], context: WorkerContext)
             return Confirmation(sentences, rerun, limit_s)
         if _has_served_to_the_end(rerun) and (took_s := _measure_wait_s(_list_required(rerun))) > waited_s:
             return Confirmation((f"It may only be slow: a rerun with {option} served after {took_s:.0f} s.",))
+        if not restarter.has_worked:
+            return Confirmation()
     return Confirmation((f"It did not reproduce in {format_count(reruns_max, 'rerun')} with {option}.",))
 
 
@@ -245,6 +283,10 @@ def _find_obstacle(finished: FinishedRun) -> str:
     reasons = [reason for reason, applies in TEST_OBSTACLES.items() if applies(finished.test)]
     reasons += [reason for reason, applies in RUN_OBSTACLES.items() if applies(finished.test, run)]
     return reasons[0] if reasons else ""
+
+
+def _can_restart(test: Test) -> bool:
+    return "processes" in test.build_environment().faults
 
 
 def _have_hit_half(faults: Iterable[FaultWindow], plan: Plan) -> bool:

@@ -15,9 +15,8 @@ from splitbrain.base.words import join_words
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError, WorkerContext
 from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck, check_instruments
 from splitbrain.harness.campaigns.hunt.liveness import (
-    Confirmation,
-    confirm_failure_to_recover,
     find_recovery_gap,
+    follow_up_hang,
     with_recovery_limit,
 )
 from splitbrain.harness.campaigns.hunt.novelty import find_signs
@@ -226,12 +225,14 @@ class Round(Case[RoundFacts]):
             facts = RoundFacts(refuses_size=True)
             return context.conclude(context.reject(finished, reason), facts, is_worth_keeping=True)
 
-        confirmation = Confirmation()
-        if self._needs_confirmation(finished):
+        may_confirm = self._needs_confirmation(finished)
+        if may_confirm:
             stopwatch.on_phase("repeating findings")
-            has_time = clock.monotonic_ns() / 1e9 < deadline_s
-            confirmation = confirm_failure_to_recover(finished, context, has_time=has_time, may_kill=self.may_kill)
-            finished = confirmation.rerun or finished
+        has_time = clock.monotonic_ns() / 1e9 < deadline_s
+        confirmation = follow_up_hang(
+            finished, context, may_confirm=may_confirm, has_time=has_time, may_kill=self.may_kill
+        )
+        finished = confirmation.rerun or finished
 
         new_anomalies = {
             name_finding(broken.anomaly, broken.signature)

@@ -2,11 +2,13 @@
 
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
 
 from splitbrain.archive.store import create_run, open_run
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.campaigns import worker
 from splitbrain.harness.campaigns.cases import WorkerContext
 from splitbrain.harness.campaigns.hunt import liveness, rounds
@@ -89,6 +91,23 @@ def test_a_rerun_that_recovers_is_kept_if_it_has_another_violation(hunt):
     assert "linearizability" in {broken.guarantee for broken in result.facts.broken}
     assert result.run.result().outcome == "violation"
     assert "Rerun 1 found this violation instead." in read_story(result.run).tried
+
+
+@pytest.mark.parametrize(
+    ("runs", "error", "restarts", "words"),
+    [
+        (3, None, 2, "The hunt restarted n1 after each hang."),
+        (1, InfrastructureError("It is gone."), 1, "tried to restart n1 after the hang, and that failed. It is gone."),
+        (1, KeyboardInterrupt(), 1, "had not recovered"),
+    ],
+)
+def test_each_hang_is_followed_by_a_restart_that_loses_no_run(hunt, monkeypatch, runs, error, restarts, words):
+    restart = Mock(side_effect=error)
+    monkeypatch.setattr(liveness, "_choose_restarts", lambda _test, may_kill: ["n1"])
+    monkeypatch.setattr(liveness, "restart_servers", restart)
+    result = hunt(*[read_only()] * runs)
+    assert restart.call_count == restarts
+    assert words in " ".join([result.reason, *read_story(result.run).tried])
 
 
 def test_only_called_services_are_restarted_and_only_if_the_faults_allow_it():
