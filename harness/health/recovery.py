@@ -49,7 +49,7 @@ from splitbrain.history.final_answers import (
 )
 from splitbrain.history.op import FINAL_READS
 from splitbrain.history.operations import INFO, OK
-from splitbrain.history.servers import CLUSTER, LISTENS, READY, Limit, ProbeResult, find_unready
+from splitbrain.history.servers import CLUSTER, END, LISTENS, READY, Limit, ProbeResult, find_unready
 from splitbrain.verdicts.result import Gap
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
@@ -314,6 +314,8 @@ def _need_the_whole_history(run: RecordedRun) -> Iterator[Gap]:
     recorded = len(run.history.events)
     if run.find_marker(FINAL_READS) is None:
         yield Gap("The run ended before the final reads.", ADVICE_RERUN)
+    elif servers is None and run.find_marker(END) is not None:
+        yield Gap("An event with an observation of the servers is malformed.", "The history is damaged: run it again.")
     elif servers is None or servers.events is None:
         yield Gap("Nothing shows that the run reached its end.", ADVICE_RERUN)
     elif recorded < servers.events:

@@ -95,7 +95,7 @@ def find_gaps(servers: Servers, faults: Sequence[FaultWindow]) -> Iterator[Gap]:
     if lagging:
         yield Gap(_describe_lag(audit, lagging[0]), advice)
         return
-    detail = f"The replicas differed at the end: {_describe(audit.differences[0])}."
+    detail = f"The replicas differed at the end: {_describe(next(iter(audit.differences), None))}."
     yield Gap(detail, advice, is_tolerated=audit.state != "diverged", caveat="the replicas differed at the end")
 
 
@@ -174,7 +174,7 @@ def _report_divergence(audit: Audit, final: Audit | None, history: str) -> Verdi
         ]
     else:
         summary = "The digests of the replicas differ."
-        sentence = f"{when}, {_describe(audit.differences[0])}. They {later}"
+        sentence = f"{when}, {_describe(next(iter(audit.differences), None))}. They {later}"
         by_key = [each for each in final.differences if each.key is not None] if final else []
         if by_key:
             sentence += f" In the end they differed on {format_count(len(by_key), 'key')}: {_describe(by_key[0])}."
@@ -191,16 +191,25 @@ def _build_verdict(audit: Audit, summary: str, anomalies: Sequence[Anomaly], cou
 
 def _describe_lag(audit: Audit, node: str) -> str:
     took_s = audit.ended_s - audit.began_s
-    example = min(audit.differences, key=lambda each: list(each.answers.values()).count(each.answers.get(node)))
+    example = min(
+        audit.differences, key=lambda each: list(each.answers.values()).count(each.answers.get(node)), default=None
+    )
     return f"{node} had not caught up after a wait of {took_s:.1f} s without faults: {_describe(example)}."
 
 
-def _describe(difference: Difference) -> str:
+def _describe(difference: Difference | None) -> str:
     """Say who has what, the smallest group first.
 
     >>> _describe(Difference(key="w7", answers={"n1": "7", "n2": None, "n3": "7"}))
     'n2 had nothing for w7, while n1 and n3 had 7'
+
+    Values that differed may look the same once they are redacted:
+
+    >>> _describe(Difference(key="w7", answers={"n1": "***", "n2": "***"}))
+    'the values are not shown'
     """
+    if difference is None or len(set(difference.answers.values())) < 2:
+        return "the values are not shown"
     nodes_by_value: dict[str | None, list[str]] = {}
     for node, value in sorted(difference.answers.items()):
         nodes_by_value.setdefault(value, []).append(node)

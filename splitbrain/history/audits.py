@@ -5,10 +5,12 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
+Seconds = Annotated[float, msgspec.Meta(ge=-1e9, le=1e9)]
+"""A time on the history's clock. The bounds keep a damaged file from overflowing a count of nanoseconds."""
 AuditState = Literal["agreed", "diverged", "behind", "unsettled"]
 """How the replicas stood when an audit ended.
 
@@ -52,8 +54,8 @@ class Audit(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         is_overdue: Whether that was all the time that they get.
     """
 
-    began_s: float
-    ended_s: float
+    began_s: Seconds
+    ended_s: Seconds
     state: AuditState
     is_final: bool = False
     nodes: tuple[str, ...] = ()

@@ -17,7 +17,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from splitbrain.history.audits import Audit
+from splitbrain.history.audits import Audit, Seconds
 from splitbrain.history.log_notes import EXIT_NOTE
 from splitbrain.history.op import NEMESIS, Op
 
@@ -34,6 +34,8 @@ RUNS: Final = "runs"
 LISTENS: Final = "listens"
 AGREES: Final = "agrees"
 """The names of probes (`harness/runs/probes.py`, `harness/runs/monitors/audits.py`)."""
+END: Final = "end"
+"""The `f` of a run's last event."""
 KILLED: Final = 137
 """The exit status after SIGKILL."""
 CRASHED: Final = frozenset({132, 133, 134, 135, 136, 139, 159})
@@ -75,7 +77,7 @@ class Overrun(msgspec.Struct, frozen=True, kw_only=True):
     limit: Limit
     node: str = ""
     detail: str
-    at_s: float = 0.0
+    at_s: Seconds = 0.0
 
     @classmethod
     def of_stop(cls, limit: Limit, node: str, program: str = SERVER, *, at_s: float) -> Overrun:
@@ -110,9 +112,9 @@ class ServerExit(msgspec.Struct, kw_only=True):
     is_normal: bool = False
     has_bad_disk: bool = False
     was_stopping: bool = False
-    started_s: float
-    noticed_s: float
-    back_s: float | None = None
+    started_s: Seconds
+    noticed_s: Seconds
+    back_s: Seconds | None = None
 
 
 class ProbeResult(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
@@ -181,7 +183,7 @@ _FUNCTIONS: Final[Mapping[type, str]] = {
     Overrun: "overrun",
     Audit: "audit",
     ProbeResult: "probe",
-    Servers: "end",
+    Servers: END,
 }
 _FIELDS: Final = {"server-exit": "exits", "overrun": "overruns", "audit": "audits", "probe": "probes"}
 
@@ -198,7 +200,7 @@ def read_servers(events: Iterable[Op]) -> Servers | None:
     for op in events:
         if op.process == NEMESIS and op.f in _FIELDS:
             lists.setdefault(_FIELDS[op.f], []).append(op.value)
-        elif op.process == NEMESIS and op.f == _FUNCTIONS[Servers] and isinstance(op.value, dict):
+        elif op.process == NEMESIS and op.f == END and isinstance(op.value, dict):
             try:
                 return msgspec.convert(op.value | lists, Servers)
             except msgspec.ValidationError:

@@ -1,6 +1,7 @@
 """What was learned about correct and broken servers, as one table: `tests/support/recordings/table.txt`."""
 
 import gzip
+import re
 
 import pytest
 
@@ -74,3 +75,12 @@ def test_a_run_without_its_plan_is_not_checked_as_a_plain_history(tmp_path, caps
     (run.path / "plan.json").unlink()
     assert main(["check", str(run.path)]) == 254
     assert "no plan.json" in " ".join(capsys.readouterr().err.split())
+
+
+@pytest.mark.parametrize("value", ["[]", "1e308"])
+def test_a_malformed_exit_is_named_as_damage(tmp_path, value):
+    run = copy_recording("exit", tmp_path)
+    run.history_path.write_text(re.sub(r'"noticed_s":[\d.]+', f'"noticed_s":{value}', run.history_path.read_text()))
+    result = analyze(run)
+    assert result.outcome == "untested"
+    assert "malformed" in result.reason
