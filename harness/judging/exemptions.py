@@ -111,16 +111,16 @@ def _unplanned_kills(run: CheckedRun) -> Iterator[Exemption]:
 
 
 def _lost_majority(run: CheckedRun) -> Iterator[Exemption]:
-    """No limit on availability holds from the fault on after which half the nodes may stay down."""
+    """If half the nodes may stay down in the end, limits on availability do not apply from the first damage on."""
     exits = () if run.servers is None else run.servers.exits or ()
     nodes = run.plan.node_names()
-    for count, fault in enumerate(run.faults, 1):
-        down = [node for node in nodes if may_stay_down(node, run.faults[:count], exits)]
-        if leaves_no_majority(down, nodes):
-            kinds = {anomaly.name for anomaly in run.anomalies if anomaly.guarantee == "availability"}
-            reason = f"{', '.join(down)} may stop after what the faults did"
-            yield Exemption(reason=reason, effect="unclear", kinds=kinds, from_ns=fault.start_ns)
-            return
+    down = [node for node in nodes if may_stay_down(node, run.faults, exits)]
+    if leaves_no_majority(down, nodes):
+        kinds = {anomaly.name for anomaly in run.anomalies if anomaly.guarantee == "availability"}
+        damaging = [fault for fault in run.faults if fault.facts.damage != "none" or fault.facts.voids_promises]
+        from_ns = min((fault.start_ns for fault in damaging), default=0)
+        reason = f"{', '.join(down)} may stop after what the faults did"
+        yield Exemption(reason=reason, effect="unclear", kinds=kinds, from_ns=from_ns)
 
 
 def _differing_replicas(run: CheckedRun) -> Iterator[Exemption]:
