@@ -83,6 +83,7 @@ class RecordedRun:
 
     @cached_property
     def series(self) -> dict[Access, list[Series]]:
+        """With the final reads, which show a single node that is still absent. `recovery_times` leaves them out."""
         return collect_series(self.history.events)
 
     @cached_property

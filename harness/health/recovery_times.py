@@ -28,12 +28,12 @@ UNOBSERVED_S_MAX: Final = 1.0
 """If nothing was tried for longer before the first success, it is unknown when the recovery came."""
 
 
-class RecoveryTime(NamedTuple):
-    """What the history shows of one recovery. The times are those of a `FaultRecovery`."""
+class _Measurement(NamedTuple):
+    """What the history shows of one recovery. The fields are those of a `FaultRecovery`."""
 
     seconds: float
     proven_s: float
-    have_recovered: bool
+    was_seen: bool
 
 
 class FaultRecovery(NamedTuple):
@@ -79,7 +79,7 @@ def list_recovery_times(
         is_last = next_fault_ns == math.inf
         for access in ACCESSES:
             measured = _measure_recovery(series[access], healed_s, next_fault_ns / 1e9)
-            was_seen = measured is not None and measured.have_recovered
+            was_seen = measured is not None and measured.was_seen
             probed_s = _list_probed_s(probes, access, healed_s) if is_last and not was_seen else []
             if measured is not None:
                 seconds = max([measured.seconds, *probed_s])
@@ -96,7 +96,7 @@ def _list_probed_s(probes: Sequence[ProbeResult], access: Access, healed_s: floa
     return [each.failed_s - healed_s for each in probes if each.probe in names and each.failed_s]
 
 
-def _measure_recovery(series: Sequence[Series], healed_s: float, until_s: float) -> RecoveryTime | None:
+def _measure_recovery(series: Sequence[Series], healed_s: float, until_s: float) -> _Measurement | None:
     """Measure the time from the end of a fault until all these operations are back at their baseline.
 
     Time in which no client tried them counts only if they failed again afterwards:
@@ -133,7 +133,7 @@ def _measure_recovery(series: Sequence[Series], healed_s: float, until_s: float)
     is_exact = served_s < min(until_s, healed_s + seconds + UNOBSERVED_S_MAX)
     if not is_exact and seconds < UNOBSERVED_S_MAX and all(attempt.is_served for attempt in attempts):
         return None
-    return RecoveryTime(seconds, proven_s, have_recovered=is_exact and not is_still_degraded)
+    return _Measurement(seconds, proven_s, was_seen=is_exact and not is_still_degraded)
 
 
 def _skip_reconnects(attempts: Sequence[Attempt], healed_s: float) -> list[Attempt]:

@@ -163,7 +163,7 @@ def _check_again(
             hidden = find_hidden_violations(run.history, checkers, budget, compares_by_reading=compares_by_reading)
             verdicts.extend(hidden)
             extended = replace(run, verdicts=tuple(verdicts))
-            if breaks_guarantee(extended):
+            if breaks_guarantee(extended):  # otherwise they only repeat what is expected, and are dropped
                 run = extended
             verdicts = list(run.verdicts)
         verdicts.extend(find_early_violations(run, checkers, budget, compares_by_reading=compares_by_reading))

@@ -57,8 +57,9 @@ class Probe:
     Attributes:
         name: How the history and the reports call it.
         phase: When it is polled. A probe of "confirm" comes after the final reads, and must pass for the run to be
-            valid. Those of "recover" and "quiet" only delay the final reads.
+            valid. Those of "recover" and "quiet" delay the final reads, and count only by rules of their own.
         saw_outage: Whether its latest failure shows that requests were not served, and not just that a replica lags.
+            Only a probe of the CLUSTER may change it, since nodes are asked concurrently.
     """
 
     name: str

@@ -138,7 +138,7 @@ class _ServiceProbe(Probe):
         completions = []
         for attempt in cycle(reversed(series.attempts[-REPEATED_MAX:])):
             async with self._turn:
-                completion = await self._send_again(attempt.invocation, node)
+                completion = await self._send_again(attempt.invocation, node, keeps_key=bool(series.scope))
             completions.append(completion)
             if is_served(completion):
                 run.servers.note_served(node)
@@ -150,9 +150,11 @@ class _ServiceProbe(Probe):
             await asyncio.sleep(self._pause_s)
         return completions
 
-    async def _send_again(self, invocation: Op, node: str) -> Op:
+    async def _send_again(self, invocation: Op, node: str, *, keeps_key: bool) -> Op:
         clients = self.run.clients.unrecorded
         op = _renew(invocation, self._values)
+        if op.f == "acquire" and not keeps_key:  # the workload's lock may be held for good, which would show little
+            op = Op(f=op.f, key=f"probe-{next(self._values)}", value=op.value)
         if op.f == "cas":  # with its old value it would mismatch, which even a read-only node can report
             read = await clients.send(node, Op(f="read", key=op.key))
             if read.type == "ok" and isinstance(read.value, int):
@@ -186,10 +188,8 @@ def _score(series: Series, completions: Sequence[Op]) -> float:
 
 
 def _renew(invocation: Op, values: Iterator[int]) -> Op:
-    """Copy an operation, with new values for what it stores, or a new lock."""
+    """Copy an operation, with new values for what it stores."""
     value = invocation.value
-    if invocation.f == "acquire":  # the workload's lock may be held for good
-        return Op(f=invocation.f, key=f"probe-{next(values)}", value=value)
     if invocation.f == "txn":
         value = [
             [*step[:-1], next(values)] if _stores_number(step[0], step[-1]) else step for step in list_steps(value)

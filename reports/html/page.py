@@ -422,7 +422,7 @@ def _describe_levels(verdicts: Sequence[Verdict], gaps: Sequence[Gap]) -> dict[s
     states = find_level_states(verdicts)
     for gap in gaps:
         untested = [name for name in OF_SESSIONS if not set(gap.guarantees).isdisjoint(list_implied(name))]
-        if not gap.is_tolerated:  # beside a violation: nothing else was tested
+        if not gap.is_tolerated:  # with missing evidence, show no level as held
             untested = list(states)
         held = [name for name in untested if name in states and states[name].state == "held"]
         states |= dict.fromkeys(held, LevelState("unknown", "not tested"))

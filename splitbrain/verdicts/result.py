@@ -29,8 +29,8 @@ class FaultEvidence(msgspec.Struct, frozen=True):
         roles: The role of each node at the injection; empty if unknown.
         phase: What the cluster was doing at the injection; empty if unknown.
         first_success_s: The time from its injection to the first success of an operation that began after it.
-        recovery_s: The same from its healing, or in a run until reads and writes were back at their baseline. Null if
-            that was not seen.
+        recovery_s: The time from its healing until reads and writes were back at their baseline; in a history file,
+            until the first success. Null if that was not seen.
         unavailable_s: The longest time without a success that overlaps it.
         dip: The share by which successes per second dropped during the fault, compared with before.
         sides: The groups of nodes that a complete partition separates; empty for any other fault or shape.

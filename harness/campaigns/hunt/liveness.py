@@ -5,7 +5,7 @@
 That rerun replaces the round's run. It has exceeded a declared limit, so it is a liveness violation for `check` and
 `replay` too. So does a rerun with a violation that its limit cannot have caused. Any other rerun is discarded.
 
-On Compose, the next run would find the services still hung. So they are restarted after each run that timed out.
+On Compose, the next run would find the services still hung. So they are restarted, as far as the plan allows that.
 """
 
 from __future__ import annotations
@@ -128,7 +128,10 @@ def _confirm(first: FinishedRun, restarter: _Restarter, context: WorkerContext, 
         if control.result.interrupted:
             return Confirmation(is_interrupted=True)
         if not _has_served_to_the_end(control):
-            return Confirmation(("It was not rerun: a control run without faults did not serve to its end either.",))
+            sentences = ["It was not rerun: a control run without faults did not serve to its end either."]
+            if first.test.environment.attaches and not restarter.nodes:
+                sentences.append("No service was restarted, since this hunt may not kill servers.")
+            return Confirmation(tuple(sentences))
         return _rerun(first, restarter, context)
     except (SplitbrainError, OSError) as error:  # the round must not be lost over this
         return Confirmation((f"It could not be rerun. {error}",))
@@ -233,7 +236,7 @@ def _reproduces(first: FinishedRun, rerun: FinishedRun) -> bool:
 
 
 def _has_other_bug(rerun: FinishedRun) -> bool:
-    """Whether an anomaly counts that needs no limit. A log line does not end the reruns: the first run may have it."""
+    """Whether a rerun has a violation that does not depend on the recovery limit, other than a log line."""
     counting = {finding.kind.name for finding in rerun.result.findings if finding.promised is not False}
     guarantees = {anomaly.guarantee for anomaly in rerun.anomalies() if anomaly.name in counting}
     return bool(guarantees - {*LIMITED_GUARANTEES, LOG_PATTERN})
