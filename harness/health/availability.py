@@ -243,7 +243,7 @@ class Availability:
         return [
             Anomaly("slow-recovery", TIMELY, f"{each.describe()}; the limit is {limit_s:g} s.")
             for each in times
-            if each.seconds > limit_s and each.fault.lifting_ns < intact_until_ns
+            if each.proven_s > limit_s and each.fault.lifting_ns < intact_until_ns
         ]
 
     def _check_recoveries(

@@ -31,6 +31,7 @@ Rate = Literal["recovered", "degraded", "undecided"]
 
 THRESHOLD_SHARE: Final = 0.7
 THRESHOLD_MIN: Final = 0.05
+RELIABLE_THRESHOLD: Final = 0.5
 RECOVERED_SCORE: Final = 6.0
 """The score that shows a recovery. With a perfect baseline, it takes 20 successes in a row."""
 LIKELY_SCORE: Final = 2.0
@@ -97,6 +98,11 @@ class Series:
     baseline: Sequence[Attempt]
     threshold: float
     scope: str = ""
+
+    @property
+    def is_reliable(self) -> bool:
+        """Whether the operation nearly always succeeded before the faults."""
+        return self.threshold >= RELIABLE_THRESHOLD
 
     def between(self, start_s: float, end_s: float = math.inf) -> Sequence[Attempt]:
         """Return the attempts that were invoked in this period."""

@@ -88,7 +88,7 @@ class RecordedRun:
 
     @cached_property
     def recovery_times(self) -> list[FaultRecovery]:
-        return list_recovery_times(self.history, self.faults, self.probes)
+        return list_recovery_times(self.history, self.faults, self.probes, self.plan)
 
     @property
     def only_leader_answers(self) -> bool:

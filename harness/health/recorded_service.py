@@ -26,8 +26,6 @@ from splitbrain.history.servers import CLUSTER
 OUTAGE_S_MIN: Final = 10.0
 """Shorter outages are ignored: the run may have ended before they did."""
 STUCK_KEYS_MAX: Final = 5
-RELIABLE_THRESHOLD: Final = 0.5
-"""An operation with such a threshold nearly always succeeded before the faults."""
 
 
 class RecordedService:
@@ -69,12 +67,11 @@ class RecordedService:
         """Whether an operation was degraded at the end, or was reliable and has only failed since the last fault."""
         attempts = series.between(self.healed_s)
         has_only_failed = bool(attempts) and not any(attempt.is_served for attempt in attempts)
-        was_reliable = series.threshold >= RELIABLE_THRESHOLD
-        return (was_reliable and has_only_failed) or series.rate_at_end(series.attempts) == "degraded"
+        return (series.is_reliable and has_only_failed) or series.rate_at_end(series.attempts) == "degraded"
 
     def is_unconfirmed(self, series: Series, node: str) -> bool:
         """Whether an operation was reliable at a node, or in the CLUSTER, and has not committed since the faults."""
-        was_reliable = series.threshold >= RELIABLE_THRESHOLD and bool(_select(series.baseline, node))
+        was_reliable = series.is_reliable and bool(_select(series.baseline, node))
         return was_reliable and not any(each.has_committed for each in _select(series.between(self.healed_s), node))
 
     def list_stuck_keys(self, series: Series) -> list[Series]:
@@ -83,13 +80,13 @@ class RecordedService:
         One key of many hardly changes the success rate, yet a lock or a shard may be stuck. An error that also occurred
         before the faults, such as "not found", shows no such thing.
         """
-        if series.threshold < RELIABLE_THRESHOLD or not self._faults:
+        if not series.is_reliable or not self._faults:
             return []
         usual_errors = {attempt.completion.error for attempt in series.baseline if not attempt.is_served}
         failures_by_key: dict[str, list[Attempt]] = defaultdict(list)
         for attempt in series.attempts:
             key = attempt.invocation.key
-            if attempt.is_served:
+            if attempt.has_committed:
                 failures_by_key.pop(str(key), None)
             elif key is not None and attempt.completion.error not in usual_errors:
                 failures_by_key[str(key)].append(attempt)

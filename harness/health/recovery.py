@@ -295,7 +295,7 @@ def _note_untested_limit(run: RecordedRun) -> Iterator[Gap]:
         was_unused = access == "writes" and not any(each.was_seen for each in last_times)
         was_probed_late = any(each.probe == access and each.waited_s > limit_s for each in run.probes)
         if (was_unused and was_probed_late) or any(each.seconds > limit_s for each in last_times):
-            detail = f"Nothing shows that {access} recovered within {limit_s:g} s: clients were idle or waiting then."
+            detail = f"The clients' operations do not show whether {access} recovered within {limit_s:g} s."
             yield Gap(detail, is_tolerated=True, caveat=f"the recovery limit was not tested for {access}")
 
 

@@ -23,6 +23,7 @@ from splitbrain.history.faults import FaultWindow
 from splitbrain.history.functions import is_read_only
 from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.history.servers import CAUGHT_UP, ProbeResult
+from splitbrain.plan import Plan
 
 UNOBSERVED_S_MAX: Final = 1.0
 """If nothing was tried for longer before the first success, it is unknown when the recovery came."""
@@ -32,7 +33,6 @@ class _Measurement(NamedTuple):
     """What the history shows of one recovery. The fields are those of a `FaultRecovery`."""
 
     seconds: float
-    proven_s: float
     was_seen: bool
 
 
@@ -41,8 +41,7 @@ class FaultRecovery(NamedTuple):
 
     Attributes:
         seconds: From the healing until they were back at their baseline. A lower bound unless that `was_seen`.
-        proven_s: The part of it in which the system was certainly degraded. The rest is time in which clients waited
-            for a response that never came, while new requests might have succeeded.
+        proven_s: The part of it in which the system was certainly degraded. Limits apply to this time.
         is_last: Whether no further fault followed.
     """
 
@@ -60,12 +59,13 @@ class FaultRecovery(NamedTuple):
 
 
 def list_recovery_times(
-    history: History, faults: Sequence[FaultWindow], probes: Sequence[ProbeResult] = ()
+    history: History, faults: Sequence[FaultWindow], probes: Sequence[ProbeResult] = (), plan: Plan | None = None
 ) -> list[FaultRecovery]:
     """Measure each fault after which the cluster was left alone, as far as reads or writes were tried then.
 
     Args:
         probes: They continue the measurement of the last fault, if the history ends before its recovery.
+        plan: It says how many clients and nodes there were, which makes `proven_s` more careful.
     """
     if not faults:
         return []
@@ -83,7 +83,7 @@ def list_recovery_times(
             probed_s = _list_probed_s(probes, access, healed_s) if is_last and not was_seen else []
             if measured is not None:
                 seconds = max([measured.seconds, *probed_s])
-                proven_s = max([measured.proven_s, *probed_s])
+                proven_s = max([_prove_degraded_s(series[access], healed_s, next_fault_ns / 1e9, plan), *probed_s])
                 times.append(FaultRecovery(fault, access, seconds, proven_s, was_seen, is_last))
             elif probed_s:
                 times.append(FaultRecovery(fault, access, max(probed_s), max(probed_s), was_seen, is_last))
@@ -125,15 +125,49 @@ def _measure_recovery(series: Sequence[Series], healed_s: float, until_s: float)
     later = [attempt for attempt in attempts if attempt.invoked_s >= degraded_until_s]
     served_s = min((attempt.completed_s for attempt in later if attempt.is_served), default=math.inf)
     end_s = min(served_s, until_s)
-    waiting = [attempt for attempt in later if attempt.invoked_s <= end_s]
-    waits_s = [min(attempt.completed_s, end_s) - attempt.invoked_s for attempt in waiting]
+    waits_s = [min(attempt.completed_s, end_s) - attempt.invoked_s for attempt in later if attempt.invoked_s <= end_s]
     seconds = degraded_until_s - healed_s + max(waits_s)
-    served_waits_s = [wait_s for wait_s, attempt in zip(waits_s, waiting, strict=True) if attempt.is_served]
-    proven_s = degraded_until_s - healed_s + max(served_waits_s, default=0.0)
     is_exact = served_s < min(until_s, healed_s + seconds + UNOBSERVED_S_MAX)
     if not is_exact and seconds < UNOBSERVED_S_MAX and all(attempt.is_served for attempt in attempts):
         return None
-    return _Measurement(seconds, proven_s, was_seen=is_exact and not is_still_degraded)
+    return _Measurement(seconds, was_seen=is_exact and not is_still_degraded)
+
+
+def _prove_degraded_s(series: Sequence[Series], healed_s: float, until_s: float, plan: Plan | None) -> float:
+    """Like `_measure_recovery`, but without the failures that clients also see of a system that has recovered:
+
+    - the wait for a request that was lost, while new ones would have succeeded;
+    - one failure for each client, whose connection broke while it was idle;
+    - the refusals of followers, while the leader serves or nobody asks it.
+    """
+    windows = [_skip_reconnects(each.between(healed_s, until_s), healed_s) for each in series]
+    attempts = [attempt for window in windows for attempt in window]
+    serving = {attempt.node for attempt in attempts if attempt.is_served}
+    asked = {attempt.node for attempt in attempts}
+    may_miss_leader = plan is not None and None not in asked and not asked.issuperset(plan.called_nodes())
+    if not serving and may_miss_leader and not find_serving_nodes(series):
+        return 0.0
+
+    degraded_until_s = healed_s
+    for each, window in zip(series, windows, strict=True):
+        outage = list(takewhile(lambda attempt: not attempt.is_served, window))
+        if each.is_reliable:
+            evidence = outage + _drop_failures(window[len(outage) :], 0 if plan is None else plan.concurrency)
+        else:
+            evidence = [attempt for attempt in outage if not serving or attempt.node in (*serving, None)]
+        if last := each.find_last_degraded(evidence):
+            degraded_until_s = max(degraded_until_s, last.invoked_s)
+
+    served = [attempt for attempt in attempts if attempt.is_served and attempt.invoked_s >= degraded_until_s]
+    end_s = min([until_s, *(attempt.completed_s for attempt in served)])
+    return degraded_until_s - healed_s + max([0.0, *(end_s - attempt.invoked_s for attempt in served)])
+
+
+def _drop_failures(attempts: Sequence[Attempt], count: int) -> list[Attempt]:
+    """Drop the first `count` failures."""
+    failures = [position for position, attempt in enumerate(attempts) if not attempt.is_served]
+    dropped = set(failures[:count])
+    return [attempt for position, attempt in enumerate(attempts) if position not in dropped]
 
 
 def _skip_reconnects(attempts: Sequence[Attempt], healed_s: float) -> list[Attempt]:

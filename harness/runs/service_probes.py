@@ -17,10 +17,12 @@ from itertools import count, cycle
 from typing import Final
 
 from splitbrain.harness.health.baseline import (
+    FAILURES_MIN,
     LIKELY_SCORE,
     RECOVERED_SCORE,
     Access,
     Series,
+    is_abort,
     is_served,
     list_failures,
 )
@@ -37,8 +39,10 @@ REPEATED_MAX: Final = 50
 """How many of the latest operations are sent again, in turn."""
 FAILING_TRIAL_S: Final = 2.0
 TRIAL_S: Final = 20.0
-"""A trial whose score is negative ends after the first of these times, and any trial after the second. A service that
+"""A trial that is clearly failing ends after the first of these times, and any trial after the second. A service that
 is too slow for a decision by then passes if its success rate in the trial is above the threshold."""
+ABORTS_MAX: Final = 50
+"""A trial goes on for this many aborts without a commit. Other clients of the service may cause most of them."""
 ONE_SUCCESS_SCORE: Final = 0.1
 """Unless something points to a problem, only the commonest operation needs more than one success."""
 STORES_VALUE: Final = ("write", "put", "append", "add", "enqueue", "push", "send", "w")
@@ -142,10 +146,7 @@ class _ServiceProbe(Probe):
             completions.append(completion)
             if is_served(completion):
                 run.servers.note_served(node)
-            score = _score(series, completions)
-            is_failing = score < 0 and len(list_failures(completions)) > 1
-            is_late = run.now_s() - began_s >= (FAILING_TRIAL_S if is_failing else TRIAL_S)
-            if series.classify(score, needed) != "undecided" or is_late:
+            if _is_trial_over(series, completions, needed, run.now_s() - began_s):
                 break
             await asyncio.sleep(self._pause_s)
         return completions
@@ -181,6 +182,18 @@ class Writes(_ServiceProbe):
 
 def _count_successes(series: Series) -> int:
     return sum(attempt.completion.type == "ok" for attempt in series.attempts)
+
+
+def _is_trial_over(series: Series, completions: Sequence[Op], needed: float, elapsed_s: float) -> bool:
+    if elapsed_s >= TRIAL_S:
+        return True
+    if all(map(is_abort, completions)):
+        return len(completions) >= ABORTS_MAX
+    score = _score(series, completions)
+    failures = len(list_failures(completions))
+    # Where errors were common before the faults, a few of them show nothing unless nothing succeeds.
+    is_failing = score < 0 and failures >= FAILURES_MIN and (series.is_reliable or failures == len(completions))
+    return series.classify(score, needed) != "undecided" or (is_failing and elapsed_s >= FAILING_TRIAL_S)
 
 
 def _score(series: Series, completions: Sequence[Op]) -> float:

@@ -165,10 +165,42 @@ def test_a_lock_service_must_recover(tmp_path, after_s, error, expected):
     assert finished.result.outcome == ("violation" if expected else "valid")
 
 
-@pytest.mark.parametrize(("until_s", "outcome"), [(NEVER, "untested"), (9, "valid")])
-def test_every_key_must_recover(tmp_path, until_s, outcome):
+@pytest.mark.parametrize(("concurrency", "seed"), [(2, 1), *((4, seed) for seed in range(6))])
+def test_the_refusals_of_followers_exceed_no_limit(tmp_path, concurrency, seed):
     def find_error(op, node, seconds):
-        return op.f in WRITES and op.key == "k1" and 0 <= seconds < until_s and "locked"
+        return node != ("n1" if seconds < 0 else "n3") and "not-leader"
+
+    service = Service(find_error, Lifecycle(recover_s=5), only_leader_answers=True)
+    assert not blamed(run_service(service, tmp_path, after_s=15, concurrency=concurrency, rate=10.0, seed=seed))
+
+
+@pytest.mark.parametrize("concurrency", [3, 4])
+def test_a_late_election_exceeds_a_limit(tmp_path, concurrency):
+    def find_error(op, node, seconds):
+        return (node != "n1" or 0 <= seconds < 8) and "not-leader"
+
+    service = Service(find_error, Lifecycle(recover_s=5), only_leader_answers=True)
+    assert ("no-recovery", "") in blamed(run_service(service, tmp_path, after_s=15, concurrency=concurrency))
+
+
+def test_one_reconnect_of_each_client_exceeds_no_limit(tmp_path):
+    reconnected = set()
+
+    def find_error(op, node, seconds):
+        if seconds < 0.7 or op.process in reconnected or op.process not in range(20):
+            return None
+        reconnected.add(op.process)
+        return "connection reset"
+
+    service = Service(find_error, Lifecycle(recover_s=2))
+    assert not blamed(run_service(service, tmp_path, after_s=15, concurrency=20, rate=8.0))
+
+
+@pytest.mark.parametrize("error", ["unavailable", "conflict: the row is locked"])
+@pytest.mark.parametrize(("until_s", "outcome"), [(NEVER, "untested"), (9, "valid")])
+def test_every_key_must_recover(tmp_path, until_s, outcome, error):
+    def find_error(op, node, seconds):
+        return op.f in WRITES and op.key == "k1" and 0 <= seconds < until_s and error
 
     finished = run_service(Service(find_error), tmp_path, after_s=8)
     assert finished.result.outcome == outcome
