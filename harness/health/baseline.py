@@ -19,6 +19,7 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from heapq import nlargest
 from typing import Final, Literal, NamedTuple
 
 from splitbrain.history.final_answers import HARMLESS_READS, SERVED_SHARE_MIN, served_side_by_side
@@ -41,7 +42,7 @@ DEGRADED_FAILURES: Final = 10
 FAILURES_MIN: Final = 3
 """Fewer failures show nothing, even without a success."""
 ABORTS_FACTOR: Final = 5
-"""By chance, a run of aborts is hardly this many times as long as the longest before it."""
+"""By chance, a run of aborts is hardly this many times as long as all others."""
 NOTICEABLE_SCORE: Final = 1.5
 """Failures that cost less, such as two with a perfect baseline, do not prolong a time to recover."""
 REJECTIONS: Final[Mapping[str, re.Pattern[str]]] = {
@@ -192,25 +193,23 @@ def collect_series(events: Iterable[Op]) -> dict[Access, list[Series]]:
     series: dict[Access, list[Series]] = {access: [] for access in ACCESSES}
     for (access, _), group in attempts.items():
         if any(attempt.has_committed for attempt in group):
-            series[access].append(_build_series(_discount_final_aborts(group), first_fault))
+            series[access].append(_build_series(_discount_stalled_aborts(group), first_fault))
     return series
 
 
-def _discount_final_aborts(attempts: list[Attempt]) -> list[Attempt]:
-    """Count the aborts after the last commit as failures, if they are far more than between any earlier commits."""
-    aborts = 0
-    aborts_max = 0
-    end = 0
-    for position, attempt in enumerate(attempts, 1):
-        if attempt.has_committed:
-            aborts_max = max(aborts_max, aborts)
-            aborts = 0
-            end = position
-        elif attempt.is_served:
-            aborts += 1
-    if aborts < DEGRADED_FAILURES + ABORTS_FACTOR * aborts_max:
+def _discount_stalled_aborts(attempts: list[Attempt]) -> list[Attempt]:
+    """Count the longest run of aborts without a commit as failures, if it is far longer than any other."""
+    runs: list[list[int]] = [[], []]  # the positions of the aborts between two commits
+    for position, attempt in enumerate(attempts):
+        if attempt.has_committed and runs[-1]:
+            runs.append([])
+        elif attempt.is_served and not attempt.has_committed:
+            runs[-1].append(position)
+    longest, second = nlargest(2, runs, key=len)
+    if len(longest) < DEGRADED_FAILURES + ABORTS_FACTOR * len(second):
         return attempts
-    return attempts[:end] + [attempt._replace(is_served=False) for attempt in attempts[end:]]
+    stalled = set(longest)
+    return [each._replace(is_served=False) if position in stalled else each for position, each in enumerate(attempts)]
 
 
 def _find_access(invocation: Op) -> Access | None:

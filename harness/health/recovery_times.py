@@ -150,11 +150,10 @@ def _prove_degraded_s(series: Sequence[Series], healed_s: float, until_s: float,
 
     degraded_until_s = healed_s
     for each, window in zip(series, windows, strict=True):
+        if serving and not each.is_reliable:
+            window = [attempt for attempt in window if attempt.node in (*serving, None)]
         outage = list(takewhile(lambda attempt: not attempt.is_served, window))
-        if each.is_reliable:
-            evidence = outage + _drop_failures(window[len(outage) :], 0 if plan is None else plan.concurrency)
-        else:
-            evidence = [attempt for attempt in outage if not serving or attempt.node in (*serving, None)]
+        evidence = outage + _drop_failures(window[len(outage) :], 0 if plan is None else plan.concurrency)
         if last := each.find_last_degraded(evidence):
             degraded_until_s = max(degraded_until_s, last.invoked_s)
 
@@ -211,9 +210,11 @@ def measure_absences(
     attempts = sorted((one for each in series for one in each.between(healed_s)), key=lambda one: one.invoked_s)
     for node in find_serving_nodes(series):
         own = _skip_reconnects([attempt for attempt in attempts if attempt.node == node], healed_s)
-        failures = list(takewhile(lambda attempt: not attempt.is_served, own))
+        # A mismatch does not end an absence, since a read-only node can report one.
+        until_success = list(takewhile(lambda attempt: attempt.completion.type != "ok", own))
+        failures = [attempt for attempt in until_success if not attempt.is_served]
         probed_s = [each.failed_s for each in probes if (each.probe, each.node) == (access, node) and each.failed_s]
-        if own and len(failures) == len(own) and probed_s:
+        if failures and len(until_success) == len(own) and probed_s:
             yield node, max(probed_s) - healed_s
         elif _is_outage(failures):
             yield node, failures[-1].invoked_s - healed_s

@@ -183,6 +183,23 @@ def test_a_late_election_exceeds_a_limit(tmp_path, concurrency):
     assert ("no-recovery", "") in blamed(run_service(service, tmp_path, after_s=15, concurrency=concurrency))
 
 
+@pytest.mark.parametrize("habit", ["aborts", "flaky before", "one node reports only mismatches"])
+def test_a_partial_outage_that_ends_late_exceeds_a_limit(tmp_path, habit):
+    dice = random.Random(1)
+
+    def is_read_only(op, node, seconds):
+        would_mismatch = op.f == "cas" and service.values.get(op.key) != op.value[0]
+        return node == "n3" and op.f in WRITES and 0 <= seconds < 10 and not would_mismatch and "read-only"
+
+    def is_flaky(op, node, seconds):
+        return op.f in WRITES and dice.random() < (0.9 if 0 <= seconds < 10 else 0.3) and "busy"
+
+    errors = {"aborts": failing(WRITES, until_s=10, error="aborted"), "flaky before": is_flaky}
+    service = Service(errors.get(habit, is_read_only), Lifecycle(recover_s=5))
+    finished = run_service(service, tmp_path, after_s=14, rate=60.0)
+    assert {name for name, _ in blamed(finished)} == {"no-recovery"}
+
+
 def test_one_reconnect_of_each_client_exceeds_no_limit(tmp_path):
     reconnected = set()
 
