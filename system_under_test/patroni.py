@@ -1,6 +1,6 @@
 """PostgreSQL under Patroni (https://patroni.readthedocs.io), with etcd on the same nodes.
 
-    splitbrain run patroni --nemesis partition --target leader --duration 30 --time-limit 60
+    splitbrain run patroni --nemesis partition --target leader --fault-duration 30 --time-limit 60
 
 Each node runs two programs, `etcd` and `patroni`. Patroni starts PostgreSQL itself, so that is part of the program
 `patroni`. A fault hits both programs, unless its target names one, as `--target leader:etcd` does.

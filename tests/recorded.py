@@ -48,7 +48,7 @@ DEFAULT_RUNS = (
     "--read follower --workload session",
     "--read leader-local",
     "--read lease --lease wall",
-    "--replication async --read follower --promises linearizability",
+    "--replication async --read follower --check linearizability",
     "--replication async --workload set",
     "--replication async --workload counter",
     "--replication async --workload queue",
@@ -70,9 +70,9 @@ STOPPED_RUNS = (
 PLANS = ("crash-point", "stale-lease")
 """Plans in examples/ that list their faults; the first one has a trigger."""
 CAMPAIGNS = (
-    "hunt --seed 1 --rounds 8 --nodes 3 --jobs 1 --no-shrink",
-    "hunt --seed 1 --rounds 8 --nodes 3 --jobs 1 --no-shrink --bug ack-before-fsync --nemesis power",
-    "hunt --seed 2 --rounds 6 --nodes 3 --jobs 1 --no-shrink --replication async --keep-going",
+    "hunt --seed 1 --runs 8 --nodes 3 --jobs 1 --no-shrink",
+    "hunt --seed 1 --runs 8 --nodes 3 --jobs 1 --no-shrink --bug ack-before-fsync --nemesis power",
+    "hunt --seed 2 --runs 6 --nodes 3 --jobs 1 --no-shrink --replication async --keep-going",
     "nightly examples/nightly.toml --seed 1 --jobs 1",
 )
 SENTENCES = {
@@ -88,7 +88,7 @@ def list_commands() -> Iterator[str]:
     for workload in registry.names("workloads"):
         options += [f"--workload {workload}"] * len(SETTINGS)  # once with each setting
     for seed, (option, setting) in enumerate(zip(options, cycle(SETTINGS)), 1):
-        yield f"run --time-limit 6 --interval 1 --duration 1 --rate 100 --seed {seed} {option} {setting}".strip()
+        yield f"run --time-limit 6 --interval 1 --fault-duration 1 --rate 100 --seed {seed} {option} {setting}".strip()
     for seed, option in enumerate(DEFAULT_RUNS, 1):
         yield f"run --time-limit 12 --rate 100 --seed {seed} {option}".strip()
     for seed, option in enumerate(STOPPED_RUNS, 1):

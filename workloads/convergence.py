@@ -31,7 +31,7 @@ Contents = frozenset[bytes] | float
 
 def find_patience_s(plan: Plan) -> float:
     """Return how long incomplete final reads are repeated; 0 if the plan does not ask for eventual consistency."""
-    if EVENTUAL not in (*plan.guarantees, *plan.checkers):
+    if EVENTUAL not in plan.check:
         return 0.0
     return float(plan.options.get("recovery_limit") or CONVERGE_S)
 

@@ -156,7 +156,7 @@ class QueueWorkload(ObjectWorkload):
         enqueued = Counter(op.key for op in events if op.f == "enqueue" and op.type == "invoke")
         keys = list_keys(events, ("enqueue",))
         drain: Generator = Drain(keys=tuple(keys), enqueued=enqueued)
-        if AT_LEAST_ONCE in (*plan.guarantees, *plan.checkers):
+        if AT_LEAST_ONCE in plan.check:
             deliveries_max = {key: DELIVERIES_MAX * count for key, count in enqueued.items()}
             drain = PatientDrain(Drain(keys=tuple(keys), enqueued=deliveries_max), _find_missing(events))
         dequeues = [Op(f="dequeue", key=key) for key in keys]

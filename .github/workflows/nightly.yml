@@ -234,10 +234,10 @@ jobs:
             flags: --workload watch
             accept: "0"
           - name: a killed manager
-            flags: --workload pod-networks --nemesis kill --target lease-holder:manager --duration 12 --rate 10
+            flags: --workload pod-networks --nemesis kill --target lease-holder:manager --fault-duration 12 --rate 10
             accept: "0"
           - name: a paused manager
-            flags: --workload pod-networks --nemesis pause --target lease-holder:manager --duration 12 --rate 10
+            flags: --workload pod-networks --nemesis pause --target lease-holder:manager --fault-duration 12 --rate 10
             accept: "0 1"
     env:
       NO_COLOR: "1"

@@ -161,7 +161,7 @@ def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
     options += ["--client", f"{RAFTSTORE} client {switches}"]
     options += ["--recovery-limit", "75"]  # without a limit, a server that stays away is no finding
     if subject.reads == "session":
-        options += ["--promises", "read-your-writes,monotonic-reads"]
+        options += ["--check", "read-your-writes,monotonic-reads"]
     return options
 
 

@@ -34,7 +34,7 @@ pyraft)
     shift
     install_python_libraries
     server="$python $PWD/$here/pyraft_server.py {node} {peers} {data}"
-    set -- --nemesis partition,pause --promises linearizability "$@"
+    set -- --nemesis partition,pause --check linearizability "$@"
     ;;
 pysyncobj)
     shift

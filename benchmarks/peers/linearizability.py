@@ -1,7 +1,7 @@
 """Compare `splitbrain check` with Porcupine on generated histories of one cas-register.
 
     python benchmarks/peers/linearizability.py               a few minutes; needs Go, and 6 GB of memory for Porcupine
-    python benchmarks/peers/linearizability.py --rounds 1
+    python benchmarks/peers/linearizability.py --runs 1
 
 Both are measured as whole processes that read the same file. splitbrain has its default options, so it also verifies
 its proof. Porcupine has a hash of its state (`porcupine/main.go`). The two take turns, and the table shows the median
@@ -134,7 +134,7 @@ def compare(row: Row, porcupine: Path, history: Path, rounds: int) -> list[str]:
 def main() -> None:
     """Build Porcupine, and print the table."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--rounds", type=int, default=3, help="how often each history is checked (default: 3)")
+    parser.add_argument("--runs", type=int, default=3, help="how often each history is checked (default: 3)")
     rounds = parser.parse_args().rounds
     if shutil.which("go") is None:
         sys.exit("Porcupine is a Go module, and there is no `go` here: see https://go.dev/doc/install.")

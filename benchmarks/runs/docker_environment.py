@@ -1,6 +1,6 @@
 """Measure the Docker environment: starting and removing a cluster, SSH commands, faults and probes.
 
-    python benchmarks/runs/docker_environment.py [--nodes 5] [--rounds 3]
+    python benchmarks/runs/docker_environment.py [--nodes 5] [--runs 3]
 
 Images are built before the timing starts. Each line shows the median and the worst wall time. The exit code is 255
 if Docker is not available.
@@ -128,7 +128,7 @@ def main() -> int:
     """Run the benchmark and return the exit code."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--nodes", type=int, default=5)
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--runs", type=int, default=3)
     arguments = parser.parse_args()
     nodes = [f"n{number + 1}" for number in range(arguments.nodes)]
     try:

@@ -46,7 +46,7 @@ def measure(label: str, command: Sequence[str], product: str, arguments: argpars
     """Make one measured hunt, print its row, and return its report with the key "faults_a_minute" added."""
     options = ["--seed", str(arguments.seed), *shlex.split(arguments.options)]
     if not arguments.no_warm_up:
-        hunt(command, product, [*options, "--rounds", "1", "--round-time", "1s"])
+        hunt(command, product, [*options, "--runs", "1", "--run-time", "1s"])
     load, _, _ = os.getloadavg()
     report = hunt(command, product, [*options, "--time-limit", arguments.time_limit])
     report["faults_a_minute"] = 60 * report["faults"] / report["seconds"]

@@ -71,7 +71,7 @@ def main():
     """Print the measurements."""
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--bugs", nargs="*", choices=BUGS, metavar="NAME")
-    parser.add_argument("--rounds", type=int, default=ROUNDS)
+    parser.add_argument("--runs", type=int, default=ROUNDS)
     parser.add_argument("--jobs", type=int, help="with --bugs (default: one per core)")
     arguments = parser.parse_args()
     if arguments.bugs is not None:

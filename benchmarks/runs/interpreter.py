@@ -111,7 +111,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Operations per second of the interpreter with a no-op client.")
     parser.add_argument("--ops", type=int, default=200_000)
     parser.add_argument("--workers", type=int, nargs="+", default=[1, 3, 10, 30, 100, 300, 1000])
-    parser.add_argument("--rounds", type=int, default=3, help="repetitions; the fastest is shown")
+    parser.add_argument("--runs", type=int, default=3, help="repetitions; the fastest is shown")
     arguments = parser.parse_args()
     print(f"{'workers':>7}  {'ops/s':>9}  {'µs/op':>6}  {'task switches/s':>17}  {'ratio':>5}")
     with tempfile.TemporaryDirectory() as folder:

@@ -27,7 +27,7 @@ SPLITBRAIN = [sys.executable, "-m", "splitbrain"]
 DAEMON = "setsid sh -c 'trap \"\" TERM HUP; exec sleep 600' </dev/null >/dev/null 2>&1"
 SERVER = f"{DAEMON} & FIXED=1 exec {sys.executable} {EXAMPLES}/store.py {{node}} {{port}} {{peers}} {{data}}"
 HUNT = ["hunt", "--server", SERVER, "--client", f"{sys.executable} {EXAMPLES}/client.py", "--nodes", "3", "-c", "2"]
-HUNT += ["--rate", "20", "--round-time", "4", "--interval", "0.5", "--duration", "1", "--keep-going", "--jobs", "1"]
+HUNT += ["--rate", "20", "--run-time", "4", "--interval", "0.5", "--fault-duration", "1", "--keep-going", "--jobs", "1"]
 MOMENTS = (
     ("the ledger", "state/splitbrain/*.jsonl", 0.0),
     ("the run's folder", "tmp/splitbrain-2*", 0.0),

@@ -1,6 +1,6 @@
 """Compare the acknowledged writes per second of the built-in store and etcd.
 
-    python benchmarks/runs/store_against_etcd.py [--clients 1 8 32] [--seconds 5] [--rounds 3]
+    python benchmarks/runs/store_against_etcd.py [--clients 1 8 32] [--seconds 5] [--runs 3]
 
 Both run in three containers and acknowledge a write once a majority has it on disk. Each client sends 64-byte values
 to the leader, one at a time. The systems take turns, so that other load affects both: look at the ratio.
@@ -188,7 +188,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description="The store against etcd: acknowledged writes, in one run.")
     parser.add_argument("--clients", type=int, nargs="+", default=[1, 8, 32])
     parser.add_argument("--seconds", type=float, default=5.0)
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--runs", type=int, default=3)
     arguments = parser.parse_args()
     try:
         asyncio.run(compare(arguments.clients, arguments.seconds, arguments.rounds))

@@ -1,6 +1,6 @@
 """Measure how fast a follower catches up, from the leader's log and from a snapshot.
 
-    python benchmarks/runs/store_catch_up.py [--entries 20000] [--rounds 3]
+    python benchmarks/runs/store_catch_up.py [--entries 20000] [--runs 3]
 
 Three nodes run in this process, with loopback sockets and real files. One follower is down while the others accept
 64-byte writes to distinct keys. We measure the wall time from its start until it has applied every write.
@@ -123,7 +123,7 @@ def main(words: Sequence[str] | None = None) -> None:
     """Print one line for the log and one for the snapshot."""
     parser = argparse.ArgumentParser(description="How fast a follower catches up.")
     parser.add_argument("--entries", type=int, default=20_000)
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--runs", type=int, default=3)
     arguments = parser.parse_args(words)
     command_bytes = len(json.dumps(["write", arguments.entries, VALUE], separators=(",", ":")))
     for name, snapshot_entries in (("entries", 0), ("snapshot", arguments.entries // 3)):

@@ -122,7 +122,7 @@ class Model:
         summary: One line for `splitbrain list models`.
         cost, source: The running time of a check, and where its algorithm comes from; "" for its first checker's.
         synonyms: Other names for the same model, as other tools call it. Register it under each of them.
-        is_transactional: Whether its operations are transactions, which `--level` may judge at any isolation level.
+        is_transactional: Whether its operations are transactions, which `--check` may judge at any isolation level.
         levels: The isolation levels of a model that has only a few, the strongest first. Its checkers know them by
             these names only.
         begins_empty: Whether its checkers assume an empty initial state, so that `--initial` is refused.

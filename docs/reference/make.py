@@ -170,7 +170,7 @@ def describe_systems() -> Blocks:
     yield "# Systems"
     yield (
         "These are the names that `splitbrain run NAME` takes. [Products](products.md) says how each is set up."
-        " `splitbrain run NAME --matrix --dry` prints what a system promises in which configuration."
+        " `splitbrain run NAME --matrix --dry-run` prints what a system promises in which configuration."
     )
     overview = [[f"[{name}](#{name})", escape(registry.summary(system))] for name, system in systems.items()]
     yield format_table(["system", "what it is"], overview)
@@ -303,7 +303,7 @@ def describe_checkers() -> Blocks:
     listing = suites.describe_all()
     yield "# Checkers"
     yield (
-        "Each workload and each model brings its checkers. `--checkers NAMES` chooses others. In the costs, n is the"
+        "Each workload and each model brings its checkers. `--check NAMES` chooses others. In the costs, n is the"
         " number of operations, s the number of sessions, and k the largest number of concurrent operations. A search"
         " is exponential in k at worst. [Performance](../explanation/performance.md) has measurements."
     )

@@ -6,7 +6,7 @@ quickly the leader's connection to it comes back. The honest variant (`honest=Tr
 
 One request per line, as JSON: {"f": "read", "key": "x"}, {"f": "write", "key": "x", "value": 1}.
 
-    splitbrain run examples/my_store/my_store.py --faults partition --time-limit 5
+    splitbrain run examples/my_store/my_store.py --nemesis partition --time-limit 5
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """A checker with an anomaly of its own: a register reads as empty after a write to it was acknowledged.
 
-splitbrain run --plugin examples/plugins/empty_read.py --checkers never-empty --read follower
+splitbrain run --plugin examples/plugins/empty_read.py --check never-empty --read follower
 """
 
 from splitbrain import Anomaly, AnomalyKind, Budget, CheckerInfo, History, Op, Verdict

@@ -49,7 +49,7 @@ def compute_hard_limit(case: Case[Any], lifecycle: Lifecycle, phase: str) -> Har
     """Return a limit well beyond the phase's own deadline, so that only code that hangs can exceed it."""
     plan = case.plan
     if phase == "judge":
-        seconds = 2 * plan.check_budget_s  # a check ends within twice its budget
+        seconds = 2 * plan.check_timeout_s  # a check ends within twice its budget
     elif phase == "report":
         seconds = SLOW_PHASE_S
     elif case.is_simulated:

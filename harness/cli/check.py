@@ -64,7 +64,6 @@ def build_parser() -> Parser:
         help="what a read of null means: there was no value (null), or the value is unknown, as in Knossos (unknown)"
         " (default: null)",
     )
-    add("--level", default="", help="isolation level of transactions (default: strict-serializable)")
     add(
         "--names",
         type=arguments.names,
@@ -84,21 +83,18 @@ def build_parser() -> Parser:
     add = parser.add_argument_group("how to judge").add_argument
     add(
         "--check",
-        "--promises",
         type=arguments.nonempty_names,
         default=(),
-        help="judge only these guarantees, comma-separated, such as at-least-once or snapshot-isolation (default: those"
-        " of the model)",
+        metavar="NAMES",
+        help="guarantees or an isolation level to check, such as at-least-once or snapshot-isolation (default: the"
+        " model's); see `splitbrain list checkers`",
     )
     add(
-        "--checkers",
-        type=arguments.nonempty_names,
-        help="comma-separated checkers; `splitbrain list checkers` names them",
-    )
-    add(
-        "--budget",
-        type=arguments.positive,
-        help="seconds for reading, judging and verifying (default: 120, one per MiB of a longer history, or that of the"
+        "--check-timeout",
+        dest="budget",
+        metavar="TIME",
+        type=arguments.seconds,
+        help="time for reading, judging and verifying (default: 120 s, 1 s per MiB of a longer history, or that of the"
         " run's plan); the check takes at most twice as long",
     )
     add(
@@ -127,9 +123,14 @@ def build_parser() -> Parser:
     add("--convert-to", type=Path, metavar="FILE", help="write the history to FILE.jsonl, or to Jepsen's FILE.edn")
 
     parser.add_argument("--html", type=Path, metavar="PAGE", help="also write a page with findings and timeline")
-    parser.add_argument("--details", action="store_true", help="also print what every checker says")
+    parser.add_argument(
+        "--format",
+        choices=("terminal", "details"),
+        default="terminal",
+        help="details adds the result of every checker (default: %(default)s)",
+    )
     arguments.add_json(parser)
-    parser.warn_if_ignored("--details", reason="--json always has the details", when=lambda args: args.json)
+    parser.warn_if_ignored("--format", reason="--json always has the details", when=lambda args: args.json)
     return parser
 
 
@@ -159,7 +160,7 @@ def main(argv: Sequence[str]) -> int:
             raise
         checked = without_history(build_unjudged_result(args.path.name, str(error)))
     system_files.warn_unless_loaded(str(checked.result.plan.get("system", "")))
-    print_result(checked.run, checked.result, checked.story, as_json=args.json, details=args.details)
+    print_result(checked.run, checked.result, checked.story, as_json=args.json, details=args.format == "details")
     if args.html is not None and not args.json:
         sys.stdout.write(f" page    {args.html}\n")
     return checked.result.exit_code
@@ -187,12 +188,12 @@ def check(path: str | Path, *, model: str | None = None) -> Result:
 
 
 def _apply_check(parser: Parser, args: argparse.Namespace) -> None:
-    """Express --check by --level and --checkers: a guarantee is a level, or has a checker of its name."""
+    """Split --check into an isolation level or a list of checkers: every other guarantee has a checker of its name."""
+    args.level = ""
+    args.checkers = None
     if not args.check:
         return
-    if args.level or args.checkers:
-        parser.error("--check chooses the level and the checkers: leave out --level and --checkers")
-    suites.check_guarantee_names("--check", [part for name in args.check for part in name.split("+")])
+    suites.check_guarantee_names([part for name in args.check for part in name.split("+")])
     levels = [name for name in args.check if is_isolation_level(name)]
     if levels and len(args.check) > 1:
         parser.error("--check takes an isolation level only by itself")
@@ -262,7 +263,8 @@ def _convert(parser: Parser, args: argparse.Namespace) -> int:
     """Convert the history instead of judging it. Options for judging are refused."""
     for name, value in vars(args).items():
         if name not in ("path", "convert_to", "names", "json") and value != parser.get_default(name):
-            parser.error(f"--convert-to judges nothing: leave out {format_flag(name)}")
+            flag = "--check-timeout" if name == "budget" else format_flag(name)
+            parser.error(f"--convert-to checks nothing: leave out {flag}")
     events = convert.convert(args.path, args.convert_to, args.names)
     if args.json:
         arguments.print_json({"file": str(args.convert_to), "events": events})

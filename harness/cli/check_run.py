@@ -71,7 +71,7 @@ def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> Ch
     test = _with_process_options(resolve_stored(run), options)
     if not run.history_path.is_file():
         raise HistoryError(f"{run.history_path}: the run recorded no history.")
-    budget = options.new_budget(progress, planned_s=plan.check_budget_s)
+    budget = options.new_budget(progress, planned_s=plan.check_timeout_s)
     stored = _read_violation(run)
     try:
         _, result = read_and_judge(test, run.path, budget, failure=read_failure(run), verify=options.verify)

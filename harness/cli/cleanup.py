@@ -37,7 +37,7 @@ def build_parser() -> Parser:
         " (local, running), or remote machines (ssh) (default: docker, or local if there is no Docker socket)",
     )
     parser.add_argument("--run", type=_parse_run_id, help="remove only what belongs to this run: its ID or directory")
-    parser.add_argument("--everything", action="store_true", help="also remove what belongs to live runs")
+    parser.add_argument("--all", action="store_true", help="also remove what belongs to live runs")
     parser.add_argument("--images", action="store_true", help="also remove the images that were built")
     remote = {name: kind for name, kind in kinds.items() if kind.is_remote}
     options = {}
@@ -51,7 +51,7 @@ def build_parser() -> Parser:
         when=lambda args: args.on and "base_image" not in kinds[args.on].takes,
     )
     parser.warn_if_ignored(
-        "--everything", reason="remote machines are always cleaned completely", when=lambda args: args.on in remote
+        "--all", reason="remote machines are always cleaned completely", when=lambda args: args.on in remote
     )
     return parser
 
@@ -78,7 +78,7 @@ def main(argv: Sequence[str]) -> int:
     manual: list[str] = []
     request = CleanupRequest(
         run_id=args.run,
-        everything=args.everything,
+        everything=args.all,
         images=args.images,
         options=arguments.collect_given_options(args),
         report_manual=manual.append,
@@ -95,7 +95,7 @@ def main(argv: Sequence[str]) -> int:
     for run_id in sorted(request.skipped):
         sys.stdout.write(
             f"The run {run_id} was left alone: it is alive, or was started in another container or on another machine."
-            f" To remove it: splitbrain cleanup --run {run_id} --everything\n"
+            f" To remove it: splitbrain cleanup --run {run_id} --all\n"
         )
     if kind.is_remote:
         return 0

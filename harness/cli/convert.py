@@ -70,6 +70,6 @@ def _read(source: Path, names: Names) -> History:
     if len(histories) > 1:
         raise UsageError(
             f"{path} asks for several isolation levels, and a file has only one: copy the history out of the folder,"
-            " convert that, and check it with each --level."
+            " convert that, and check it with each --check."
         )
     return histories[0]

@@ -48,7 +48,7 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Print what works, with remedies. Returns 255 if an environment is named and cannot work, else 0."""
     if argv and argv[0].partition("@")[0] in registry.names("systems"):
-        raise UsageError(f"doctor examines environments; `splitbrain run {argv[0]} --dry` checks a system.")
+        raise UsageError(f"doctor examines environments; `splitbrain run {argv[0]} --dry-run` checks a system.")
     parser = build_parser()
     args = parser.parse_args(argv)
     name = args.environment

@@ -27,6 +27,7 @@ from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, select
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
+from splitbrain.plan.flags import format_flag
 from splitbrain.reports.terminal.hunt import format_summary, wrap
 from splitbrain.reports.terminal.report import print_verdict
 from splitbrain.verdicts.verdict import EXIT_CODES, FAILED
@@ -34,9 +35,7 @@ from splitbrain.verdicts.verdict import EXIT_CODES, FAILED
 REDUCED_MAX: Final = 3
 """How many rounds with findings are reduced. Each may take minutes."""
 _ONLY_FOR_RUN: Final = {
-    "runs": "use --rounds N",
-    "dry": "`splitbrain run --dry` checks a plan",
-    "twice": "`splitbrain run --twice` repeats a run",
+    "dry_run": "`splitbrain run --dry-run` checks a plan",
     "keep": "`splitbrain run --keep` removes old runs",
     "matrix": "`splitbrain run --matrix` tests a table of promises",
 }
@@ -62,8 +61,8 @@ def build_parser() -> Parser:
     )
     add = parser.add_argument
     add("--time-limit", type=arguments.seconds, metavar="TIME", help="length of the search (default: 5m)")
-    add("--rounds", type=arguments.count, metavar="N", help="end after N rounds, without a default time limit")
-    add("--round-time", type=arguments.seconds, metavar="TIME", help="length of a round (default: suits the system)")
+    add("--runs", type=arguments.count, metavar="N", help="end after N rounds, without a default time limit")
+    add("--run-time", type=arguments.seconds, metavar="TIME", help="length of a round (default: suits the system)")
     add("--keep-going", action="store_true", help="go on after the first finding")
     add(
         "--no-shrink",
@@ -85,7 +84,7 @@ def main(argv: Sequence[str]) -> int:
         enter_namespace(select(fields).plan.on)
     options = HuntOptions(
         time_limit_s=args.time_limit,
-        rounds=args.rounds,
+        rounds=args.runs,
         keep_going=args.keep_going,
     )
     hunt = Hunt(
@@ -128,9 +127,9 @@ def _parse_plan(
     run_args, fields = plan_arguments.parse_fields(words, {}, caller=parser)
     for name, advice in _ONLY_FOR_RUN.items():
         if getattr(run_args, name):
-            raise UsageError(f"splitbrain hunt does not take --{name}: {advice}.")
-    if args.round_time is not None:
-        fields["time_limit_s"] = args.round_time
+            raise UsageError(f"splitbrain hunt does not take {format_flag(name)}: {advice}.")
+    if args.run_time is not None:
+        fields["time_limit_s"] = args.run_time
     return run_args, fields
 
 

@@ -68,7 +68,7 @@ def _describe_system(name: str) -> Iterator[str]:
         yield f"official   {system.image.format(version='VERSION')} for {name}@VERSION{oldest}"
     yield f"workloads  {', '.join(find_workloads(name))}"
     if fail_over := find_fail_over(name):
-        yield f"fail-over  --faults {fail_over}"
+        yield f"fail-over  --nemesis {fail_over}"
 
 
 def find_workloads(system: str) -> list[str]:

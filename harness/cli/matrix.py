@@ -41,7 +41,7 @@ def build_parser() -> Parser:
         help="length of each run (default: 6 s for most, 30 s for slow products)",
     )
     add_campaign_options(parser)
-    add("--dry", action="store_true", help="print the rows and the promises; executes a .py system")
+    add("--dry-run", action="store_true", help="print the rows and the promises; executes a .py system")
     arguments.add_store(parser)
     arguments.add_json(parser)
     return parser
@@ -53,14 +53,14 @@ def main(argv: Sequence[str]) -> int:
     on = args.on or select({"system": args.system}).plan.on
     cells = [cell for cell in list_rows(args.system, on) if args.only in cell.describe()]
     if not cells:
-        raise UsageError(f"No row of the table contains {args.only!r}; --dry without --only lists them.")
+        raise UsageError(f"No row of the table contains {args.only!r}; --dry-run without --only lists them.")
     # If the system cannot run in this environment, say so once instead of in every row.
     test = resolve({"system": args.system, "on": on, "nemesis": ()})
-    if args.dry:
+    if args.dry_run:
         _print_promises(cells, as_json=args.json)
     if args.executor is None:
         require_available(test)
-    if args.dry:
+    if args.dry_run:
         return 0
 
     configurations = []
@@ -84,7 +84,7 @@ def _print_promises(cells: Sequence[Cell], *, as_json: bool) -> None:
 
 _EXAMPLES: Final = """examples:
   splitbrain run --matrix        the built-in store, simulated
-  splitbrain run --matrix --dry  list its promises; run nothing
+  splitbrain run --matrix --dry-run  list its promises; run nothing
   splitbrain run --matrix --only replication=async --json
   splitbrain run etcd --matrix
 """

@@ -42,7 +42,7 @@ from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan import Plan
 from splitbrain.plan.flags import format_flag
 
-_ONLY_FOR_RUN: Final = ("plan", "twice", "json", "base_image", "runs", "matrix")
+_ONLY_FOR_RUN: Final = ("plan", "json", "base_image", "runs", "matrix")
 """Arguments of `splitbrain run` that a night cannot honour."""
 
 
@@ -64,7 +64,7 @@ def build_parser() -> Parser:
         epilog="example:\n  splitbrain nightly examples/nightly.toml --jobs 4 --fail-on new\n",
     )
     parser.add_argument("file", type=Path, help="the night's description, or a plan (TOML)")
-    parser.add_argument("--dry", action="store_true", help="check the file and list what would run; start nothing")
+    parser.add_argument("--dry-run", action="store_true", help="check the file and list what would run; start nothing")
     add_campaign_options(parser)
     parser.add_argument("--known", type=Path, metavar="FILE", help=f"marks (default: {KNOWN} beside FILE, else here)")
     summary.add_options(parser)
@@ -96,7 +96,7 @@ def main(argv: Sequence[str]) -> int:
         hunts.append(hunt)
         given.append(GivenSettings(written.given, hunt.swarm.list_tests(), varies_options=True))
     plan_arguments.warn_of_ignored(*given)
-    if args.dry:
+    if args.dry_run:
         _print_night(resolved, hunts, night.hunts)
         if args.executor is None:  # otherwise the runs are made on other machines
             for plan in [*(each.case.plan for each in resolved), *(hunt.swarm.plan for hunt in hunts)]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import argparse
 import os
 import secrets
-import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
@@ -21,7 +20,6 @@ from splitbrain.harness.cli.subject import Subject, allow_system_file, find_subj
 from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.interfaces import arguments
-from splitbrain.plan import Plan
 from splitbrain.plan.flags import FLAGS, THRESHOLDS
 from splitbrain.plan.plan import Fields, is_generated, merge_fields, read_fields
 
@@ -56,7 +54,7 @@ def parse_fields(
     # Step 1: the options that decide which other options exist.
     command = "splitbrain run" if caller is None else caller.prog
     early = _parse_early_options(command, subject.options)
-    names = _find_typed(early, ("workload", "on", "check", "level", "promises"))
+    names = _find_typed(early, ("workload", "on", "check"))
     commands = _find_typed(early, ("client", "server"))
     selection = select(merge_fields(fields, {**names, "options": commands}))
 
@@ -102,26 +100,13 @@ def warn_of_ignored(*configurations: GivenSettings) -> None:
         warn(sentence)
 
 
-def hint_at_time_limit(args: argparse.Namespace, plan: Plan) -> None:
-    """Tell a user who seems to take --duration for the length of the run."""
-    if args.duration_s is None:
-        return
-    if plan.nemesis and plan.duration_s < plan.time_limit_s:  # it makes sense as the length of a fault
-        return
-    sys.stderr.write(
-        f"hint: --duration is the length of one fault ({plan.duration_s:g} s);"
-        f" --time-limit is the length of the run ({plan.time_limit_s:g} s).\n"
-    )
-
-
 def _parse_early_options(command: str, words: Sequence[str]) -> argparse.Namespace:
     """Parse the options that select the system, the workload and the environment. Ignore all others."""
     parser = arguments.Parser(prog=command, add_help=False)
     parser.add_argument("--workload", "-w")
-    for flag in ("--on", "--client", "--server", "--level"):
+    for flag in ("--on", "--client", "--server"):
         parser.add_argument(flag)
     parser.add_argument("--check", type=arguments.nonempty_names)
-    parser.add_argument("--promises", type=arguments.nonempty_names)
     early: argparse.Namespace
     early, _ = parser.parse_known_args(words)
     return early

@@ -1,6 +1,6 @@
 """`splitbrain run`: run a test once, or hand over to the module for many seeds or a matrix.
 
-Most imports are inside functions, so that `--help` and `--dry` do not wait for the controller and the reports.
+Most imports are inside functions, so that `--help` and `--dry-run` do not wait for the controller and the reports.
 """
 
 from __future__ import annotations
@@ -56,8 +56,7 @@ def main(argv: Sequence[str]) -> int:
     if test.plan.check and "workload" not in fields:
         _require_one_workload(test)
     plan_arguments.warn_of_ignored(GivenSettings(args.given, [test]))
-    plan_arguments.hint_at_time_limit(args, test.plan)
-    if args.dry:
+    if args.dry_run:
         # The plan comes first: it is worth seeing even on a machine that cannot run it.
         sys.stdout.write(test.plan.to_json().decode() + "\n")
         sys.stdout.flush()
@@ -68,7 +67,7 @@ def main(argv: Sequence[str]) -> int:
 
     store = args.store or default_store()
     _require_writable(store)
-    if args.dry:
+    if args.dry_run:
         return 0
     if args.runs is not None:
         return _run_seeds(reopen(test.plan, fields["options"]), store, args)
@@ -91,10 +90,6 @@ def _replace_help_all(options: Sequence[str]) -> list[str]:
 
 def _check_combination(args: argparse.Namespace, test: Test) -> None:
     """Refuse options that contradict each other, or that would have no effect."""
-    if args.twice and not test.environment.is_simulated:
-        raise PlanError("--twice needs the simulation, since other runs are never identical: add --on sim.")
-    if args.twice and args.runs is not None:
-        raise UsageError("--twice repeats a single run: leave out --runs.")
     for name in ("jobs", "executor", "shard"):
         if getattr(args, name) is not None and args.runs is None:
             raise UsageError(f"--{name} divides many runs: add --runs N, or --matrix.")
@@ -141,7 +136,7 @@ def _run_seeds(plan: Plan, store: Path, args: argparse.Namespace) -> int:
 def _run_once(test: Test, store: Path, args: argparse.Namespace) -> int:
     from splitbrain.harness.publishing import overview
 
-    kept = _run_and_keep(test, store, quiet=args.json, twice=args.twice)
+    kept = _run_and_keep(test, store, quiet=args.json)
     print_result(kept.run, kept.result, kept.story, as_json=args.json)
     if args.keep:
         overview.prune(store, args.keep, find_marks(args.plan), [kept.run])
@@ -151,11 +146,10 @@ def _run_once(test: Test, store: Path, args: argparse.Namespace) -> int:
     return kept.result.exit_code
 
 
-def _run_and_keep(test: Test, store: Path, *, quiet: bool, twice: bool) -> KeptRun:
+def _run_and_keep(test: Test, store: Path, *, quiet: bool) -> KeptRun:
     """Run a test with the live panel. It is kept even if Ctrl-C ends it."""
     from splitbrain.harness.publishing.keep import begin_run, keep
     from splitbrain.harness.publishing.terminal import observe_in_terminal
-    from splitbrain.harness.runs.determinism import run_again
     from splitbrain.harness.runs.execute import execute
 
     folder = begin_run(test, store)
@@ -166,13 +160,9 @@ def _run_and_keep(test: Test, store: Path, *, quiet: bool, twice: bool) -> KeptR
                 observer.on_phase(name)
 
         try:
-            # To say where two runs first differ, both must record every step.
-            finished = execute(test, folder, observers, record="everything" if twice else "messages")
+            finished = execute(test, folder, observers, record="messages")
         except RunInterrupted as interruption:
             finished = interruption.finished
-        if twice and not finished.result.interrupted:
-            begin_phase("run again")
-            finished = run_again(finished)
         if finished.result.outcome == "violation":
             shutdown.exit_code = finished.result.exit_code
         finished = replace(finished, history=None)  # the reports read it again, and it may be huge

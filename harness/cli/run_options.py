@@ -35,15 +35,15 @@ USAGE: Final = "splitbrain run [SYSTEM | FILE.py | PLAN.toml] [OPTIONS]"
 EXAMPLES: Final = """examples:
   splitbrain run --on docker --nemesis partition,clock-skew \\
       --check linearizability,read-your-writes,monotonic-reads
-  splitbrain run etcd@3.5 --faults kill  a product from `splitbrain list`
+  splitbrain run etcd@3.5 --nemesis kill  a product from `splitbrain list`
   splitbrain run ./my_store.py           your system; see `splitbrain init NAME`
   splitbrain run plan.toml --runs 20     options from a file, with 20 seeds
   splitbrain run --server './db {host}:{port}' --client ./client.py"""
 COMMON: Final = {
     "what to test": ("--server", "--client", "--on", "--nodes", "--workload", "--check"),
     "load": ("--time-limit", "--concurrency", "--rate", "--seed"),
-    "faults": ("--nemesis", "--target", "--interval", "--duration"),
-    "runs and results": ("--runs", "--matrix", "--dry", "--json"),
+    "faults": ("--nemesis", "--target", "--interval", "--fault-duration"),
+    "runs and results": ("--runs", "--matrix", "--dry-run", "--json"),
 }
 """The options that --help shows, besides the system's."""
 WIDTH: Final = 80
@@ -87,7 +87,6 @@ def build_parser(selection: Selection, defaults: Plan) -> Parser:
 
 def _add_subject(parser: Parser, defaults: Plan) -> None:
     add = parser.add_argument_group("what to test").add_argument
-    add("--system", metavar="NAME", help=f"the same as SYSTEM (default: {system_files.short_name(defaults.system)})")
     add(
         "--on",
         metavar="WHERE",
@@ -130,7 +129,6 @@ def _add_faults(parser: Parser, defaults: Plan, *, has_episodes: bool) -> None:
     add = group.add_argument
     add(
         "--nemesis",
-        "--faults",
         type=arguments.names,
         metavar="KINDS",
         help=f"what to inject (default: {default_kinds}), {others}; see `splitbrain list faults`",
@@ -142,7 +140,7 @@ def _add_faults(parser: Parser, defaults: Plan, *, has_episodes: bool) -> None:
         separator=",",
     )
     _add_time(group, "--interval", "interval_s", "average pause between faults", defaults)
-    _add_time(group, "--duration", "duration_s", "average length of one fault", defaults)
+    _add_time(group, "--fault-duration", "duration_s", "average length of one fault", defaults)
     add("--partition", choices=SHAPES, metavar="SHAPE", help=f"%(choices)s (default: {defaults.partition})")
     add("--combine", action="store_true", default=None, help="let faults of different kinds overlap")
 
@@ -150,25 +148,10 @@ def _add_faults(parser: Parser, defaults: Plan, *, has_episodes: bool) -> None:
 def _add_guarantees(parser: Parser, defaults: Plan) -> None:
     group = parser.add_argument_group("what the system must guarantee")
     group.add_argument(
-        "--check", type=arguments.nonempty_names, metavar="NAMES", help="guarantees to check (default: the workload's)"
-    )
-    group.add_argument(
-        "--promises",
+        "--check",
         type=arguments.nonempty_names,
         metavar="NAMES",
-        help="what your system promises, such as linearizability,durability or read-your-writes,monotonic-reads or"
-        " snapshot-isolation or eventual or at-least-once; without --check, exactly these are checked",
-    )
-    group.add_argument(
-        "--level",
-        metavar="LEVEL",
-        help="isolation level to judge transactions by, such as snapshot-isolation (default: the promised one)",
-    )
-    group.add_argument(
-        "--checkers",
-        type=arguments.nonempty_names,
-        metavar="NAMES",
-        help="comma-separated checkers to use instead of the workload's; `splitbrain list checkers` names them",
+        help="guarantees or an isolation level to check, such as linearizability,durability (default: the workload's)",
     )
     for name, (option, meaning) in THRESHOLDS.items():
         parse = arguments.seconds
@@ -183,7 +166,7 @@ def _add_guarantees(parser: Parser, defaults: Plan) -> None:
             dest=f"threshold:{name}",
             help=f"{meaning} (default: {getattr(defaults.thresholds, name) or 'any'})",
         )
-    _add_time(group, "--check-budget", "check_budget_s", "time for all checkers", defaults)
+    _add_time(group, "--check-timeout", "check_timeout_s", "time for all checkers", defaults)
 
 
 def _add_runs(parser: Parser) -> None:
@@ -197,8 +180,7 @@ def _add_runs(parser: Parser) -> None:
     arguments.add_store(results)
     add("--keep", type=_parse_limit, metavar="LIMIT", help="afterwards, remove the oldest runs beyond 30d, 500 or 20GB")
     arguments.add_json(results)
-    add("--twice", action="store_true", help="sim: repeat the run, and check that it is identical")
-    add("--dry", action="store_true", help="check and print the plan; executes a .py system")
+    add("--dry-run", action="store_true", help="check and print the plan; executes a .py system")
     add("--plugin", metavar="FILE", help="load faults, models or checkers from a Python file")
     add("--debug", action="store_true", help="show the traceback of an error")
 

@@ -27,8 +27,7 @@ SWITCHES: Final = frozenset(
         "--stop-on-violation",
         "--matrix",
         "--json",
-        "--twice",
-        "--dry",
+        "--dry-run",
         "--debug",
     }
 )
@@ -42,7 +41,7 @@ class Subject:
     """What to test, and the rest of the command line.
 
     Attributes:
-        system: From a word of its own or from --system: a registered name, or the absolute path of a Python file.
+        system: A registered name, or the absolute path of a Python file.
         options: All other options, with their values.
     """
 
@@ -54,8 +53,8 @@ class Subject:
 def find_subject(argv: Sequence[str]) -> Subject:
     """Separate the subject from the options of `splitbrain run`. Naming a Python file allows splitbrain to load it.
 
-    >>> find_subject(["--read", "serializable", "etcd@3.5", "--dry"])
-    Subject(system='etcd@3.5', plan=None, options=['--read', 'serializable', '--dry'])
+    >>> find_subject(["--read", "serializable", "etcd@3.5", "--dry-run"])
+    Subject(system='etcd@3.5', plan=None, options=['--read', 'serializable', '--dry-run'])
 
     Raises:
         UsageError: A word is neither a system nor a file that can be run, or there are two systems or plans.
@@ -66,11 +65,7 @@ def find_subject(argv: Sequence[str]) -> Subject:
         word = remaining.pop(0)
         if word == "--":
             continue
-        if word.startswith("--system="):
-            _set_system(subject, word.removeprefix("--system="))
-        elif word == "--system" and remaining and not remaining[0].startswith("-"):
-            _set_system(subject, remaining.pop(0))
-        elif word.startswith("-"):
+        if word.startswith("-"):
             subject.options.append(word)
             if remaining and _takes_next_word(word) and not remaining[0].startswith("--"):
                 subject.options.append(remaining.pop(0))

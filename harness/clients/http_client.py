@@ -436,7 +436,7 @@ def _find_change(api: Api, plan: Plan, workload: NamesOperations) -> str:
         raise PlanError(f"The {plan.workload} workload cannot be declared as HTTP requests; it needs a client program.")
     if change not in api.changes:
         raise PlanError(f"The {plan.workload} workload needs --http-{change}.")
-    if change == "append" and plan.guarantees and not find_covering(["append-only"], plan.guarantees):
+    if change == "append" and plan.check and not find_covering(["append-only"], plan.check):
         raise PlanError(
             "A list is judged only where linearizability is promised. If reads may lag, judge it as a set, which also"
             " finds lost writes: declare the same request as --http-add, with --check eventual."

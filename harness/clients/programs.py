@@ -407,7 +407,7 @@ async def check_program(
         is_in_model = request.f in workload.operations  # a register's delete is recorded as a write
         return answers.sanitize(request, completion) if is_in_model else completion
 
-    promised = {*plan.guarantees, *plan.checkers, plan.level} - {""}
+    promised = {*plan.check, plan.level} - {""}
     check = ClientCheck(
         cluster,
         plan.called_nodes(),

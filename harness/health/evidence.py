@@ -65,8 +65,8 @@ DOWN_LAST_SHARE_MAX: Final = 0.5
 """The largest share of that time for an outage that lasts until the end and exceeds `PATIENCE_S`."""
 UNPROVEN_SHARE_MAX: Final = 0.1
 """The share of faults that may lack evidence: overlapping faults can hide each other's."""
-ADVICE_MILDER_FAULTS: Final = "Try a shorter --duration, a longer --interval, or another --target."
-ADVICE_LONGER_FAULTS: Final = "Raise --duration, and check that the servers use what the fault breaks."
+ADVICE_MILDER_FAULTS: Final = "Try a shorter --fault-duration, a longer --interval, or another --target."
+ADVICE_LONGER_FAULTS: Final = "Raise --fault-duration, and check that the servers use what the fault breaks."
 NO_FAILOVER: Final = "no change of leader was tested"
 # ── the clients worked ───────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -215,7 +215,7 @@ def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[Gap]:
         if run.shard_count or run.is_leaderless:  # it may need a node of every shard, or every node
             yield Gap(detail, is_tolerated=True)
             return
-        yield Gap(detail, "If the system needs long to replace a leader, raise --duration.")
+        yield Gap(detail, "If the system needs long to replace a leader, raise --fault-duration.")
 
 
 def _spares_a_majority(fault: FaultWindow, run: RecordedRun) -> bool:
@@ -347,7 +347,9 @@ def _need_affected_traffic(run: RecordedRun) -> Iterator[Gap]:
 def _need_operations_during_faults(run: RecordedRun) -> Iterator[Gap]:
     if run.faults and not run.during_faults:
         is_listed = run.plan.operations is not None
-        advice = "List an operation whose at_s lies within a fault." if is_listed else "Raise --rate or --duration."
+        advice = (
+            "List an operation whose at_s lies within a fault." if is_listed else "Raise --rate or --fault-duration."
+        )
         yield Gap("No operation ran during a fault.", advice)
 
 

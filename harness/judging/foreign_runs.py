@@ -48,7 +48,7 @@ def apply_folder(history: History, folder: Folder, path: Path, *, has_initial: b
         levels = [*folder.choose_levels()]
     if not levels:
         raise UsageError(
-            f"{path / LOG} asks for {', '.join(folder.levels)}, which splitbrain cannot check: give --level."
+            f"{path / LOG} asks for {', '.join(folder.levels)}, which splitbrain cannot check: name a level with --check."
         )
     histories = []
     for level in levels:
@@ -70,7 +70,7 @@ def with_notes(result: Result, histories: Sequence[History], folder: Folder) -> 
         elif folder.levels:
             notes.append(f"{request}; {judged_levels} was judged.")
         elif not judged_levels:
-            notes.append(f"No {LOG} names an isolation level, so the strongest was judged. --level chooses another.")
+            notes.append(f"No {LOG} names an isolation level, so the strongest was judged. --check chooses another.")
     return msgspec.structs.replace(result, notes=(*notes, *result.notes))
 
 

@@ -49,7 +49,7 @@ def _refuse_level(level_name: str, model: Model, name: str) -> None:
     if level is None:
         return
     if not model.levels:
-        raise UsageError(f"--level or --check names an isolation level, but the model {name} has no transactions.")
+        raise UsageError(f"--check names an isolation level, but the model {name} has no transactions.")
     strongest = level_of(model.levels[0])
     assert strongest is not None
     if level.strength > strongest.strength:

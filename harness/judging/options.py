@@ -97,7 +97,7 @@ class CheckOptions:
             value = getattr(self, name)
             if not value:
                 continue
-            flag = "--" + name.replace("_", "-")
+            flag = "--check" if name in ("level", "checkers") else "--" + name.replace("_", "-")
             text = value if isinstance(value, str) else ",".join(value)
             arguments.append(f"{flag}={text}")
         return arguments

@@ -3,7 +3,7 @@
     suite_of(Header(model="queue"))     # the checkers of a queue
 
 A model can have several checkers, each with its own verdict: a queue is checked for order and for lost elements.
-`--checkers` selects any registered checkers instead. Checkers and models are imported in the functions here, so that
+`--check` selects any registered checkers instead. Checkers and models are imported in the functions here, so that
 the help of a command does not load NumPy.
 """
 
@@ -24,15 +24,15 @@ if TYPE_CHECKING:
     from splitbrain.promises.table import PromiseTable
 
 
-def check_guarantee_names(flag: str, names: Sequence[str]) -> None:
+def check_guarantee_names(names: Sequence[str]) -> None:
     """Raise `PlanError` unless each name is a checker or an isolation level, with at most one level."""
     checkers = registry.names("checkers")
     for name in names:
         if name not in checkers and not is_isolation_level(name):
             known = [*checkers, *(level.name for level in LEVELS if level.name not in checkers)]
-            raise PlanError(f"{flag}: there is no guarantee {name!r}.{suggest_name(name, known)}")
+            raise PlanError(f"--check: there is no guarantee {name!r}.{suggest_name(name, known)}")
     if len(set(filter(is_isolation_level, names))) > 1:
-        raise PlanError(f"{flag} names several isolation levels: keep the strongest.")
+        raise PlanError("--check names several isolation levels: keep the strongest.")
 
 
 def create_checkers(names: Sequence[str]) -> list[Checker]:

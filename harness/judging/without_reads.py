@@ -70,7 +70,7 @@ def find_violation(history: History, checkers: Sequence[Checker], budget: Budget
     for checker in checkers:
         verdict = run_checker(history, checker, budget)
         if verdict.answer == "unknown" and budget.spent():
-            raise UndecidedError("the budget ran out; raise --check-budget")
+            raise UndecidedError("the budget ran out; raise --check-timeout")
         if verdict.answer == "invalid":
             problem, not_rechecked = recheck(history, verdict, checker, budget.limit_s(RECHECK_ENDS))
             if problem:

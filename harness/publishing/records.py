@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 BUG_OPTION: Final = "bug"
 """The option that plants a bug. It stands for a regression of the code, so it is not part of the configuration."""
-DISTINGUISHING_FIELDS: Final = ("nodes", "target", "partition", "combine", "check", "checkers", "level", "promises")
+DISTINGUISHING_FIELDS: Final = ("nodes", "target", "partition", "combine", "check", "level")
 """Fields of a plan that change what can be found. If such plans shared a finding, one would hide the other's."""
 COMPOSE_PROJECT: Final = ("compose_file", "service")
 """The options of the compose environment that say which system runs there."""
@@ -93,7 +93,7 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
         outcome=result.outcome,
         headline=story.headline,
         reason=why_undecided,
-        untested=() if why_undecided else select_untested(plan.guarantees, story.guarantees),
+        untested=() if why_undecided else select_untested(plan.check, story.guarantees),
         findings=tuple(_list_findings(result)),
         symptoms=tuple(symptom.kind.name for symptom in result.symptoms),
         seed=plan.seed,

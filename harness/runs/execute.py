@@ -242,7 +242,7 @@ def _judge(test: Test, run: Run, failure: Failure | None, observers: Sequence[Ob
     for observer in observers:
         observer.on_phase("judge")
     # If the process was asked to exit, leave most of the remaining time for storing the run.
-    seconds = min(test.plan.check_budget_s, shutdown.get_time_left_s() / 3)
+    seconds = min(test.plan.check_timeout_s, shutdown.get_time_left_s() / 3)
     budget = Budget(seconds, listener=show_progress, on_checker=begin_checker)
     try:
         return _judge_within(test, run, failure, budget)
@@ -255,7 +255,7 @@ def _judge_within(test: Test, run: Run, failure: Failure | None, budget: Budget)
     try:
         history, result = read_and_judge(test, run.path, budget, failure=failure)
     except BudgetError:
-        reason = f"Reading the history took more than {budget.seconds:g} s: raise --check-budget."
+        reason = f"Reading the history took more than {budget.seconds:g} s: raise --check-timeout."
         failure = failure or Failure("inconclusive", reason)
     except HistoryError as error:
         failure = failure or Failure("harness", str(error))

@@ -82,7 +82,7 @@ class ResolvedTest(Protocol):
 def promises_of(plan: Plan, system: System) -> RunPromises | None:
     """Return what is promised with the plan's settings and workload; None if the system and the plan don't say."""
     # A system without a table guarantees whatever is checked.
-    declared = plan.promises or (plan.check if system.promises is None else ())
+    declared = plan.check if system.promises is None else ()
     table = _build_table(plan, declared) if declared else system.promises
     if table is None:
         return None
@@ -168,22 +168,21 @@ def may_kill_all(test: ResolvedTest) -> bool:
     return promises.table.survives_kills(promises.settings)
 
 
-# ── --check, --promises and --level ──────────────────────────────────────────────────────────────────────────────────
+# ── --check ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _build_table(plan: Plan, names: Sequence[str]) -> PromiseTable:
     """Build the table of a system that guarantees exactly `names`, and after a loss of data only with durability."""
-    flag = "--promises" if plan.promises else "--check"
     guarantees = [TRANSACTIONS if is_isolation_level(name) else name for name in names]
     isolation = _find_level(names) or STRICT.name
     breaks = []
     if "durability" not in names:
         given_up = " ".join([*guarantees, "durability"])
         breaks.append(
-            Break(given_up, f"a power failure may lose data, and {flag} does not include durability", faults="power")
+            Break(given_up, "a power failure may lose data, and --check does not include durability", faults="power")
         )
         if _may_hold_only_copy_in_memory(plan, names):
-            reason = f"a kill may lose data that is only in memory, and {flag} does not include durability"
+            reason = "a kill may lose data that is only in memory, and --check does not include durability"
             breaks.append(Break(given_up, reason, faults="kill"))
     return PromiseTable({}, *breaks, guarantees=guarantees, isolation=isolation)
 
@@ -199,19 +198,16 @@ def _may_hold_only_copy_in_memory(plan: Plan, guarantees: Sequence[str]) -> bool
 def check_names(plan: Plan) -> None:
     """Raise `PlanError` if a guarantee or the level of the plan does not exist, or if they contradict each other."""
     if plan.level and level_of(plan.level) is None:
-        raise PlanError(f"--level: {describe_unknown(plan.level)}.")
-    suites.check_guarantee_names("--check", plan.check)
-    suites.check_guarantee_names("--promises", plan.promises)
+        raise PlanError(f"level: {describe_unknown(plan.level)}.")
+    suites.check_guarantee_names(plan.check)
     for checker in suites.create_checkers([name for name in plan.check if not is_isolation_level(name)]):
         if not checker.info.judged:
             raise PlanError(
                 f"--check: {checker.info.name} is not a guarantee. It runs automatically; remove it from --check."
             )
-    if plan.check and plan.checkers:
-        raise PlanError("--check replaces --checkers: name everything in --check.")
     checked_level = _find_level(plan.check)
     if checked_level and plan.level and level_of(checked_level) != level_of(plan.level):
-        raise PlanError(f"--check names the level {checked_level}, but --level is {plan.level}: leave out --level.")
+        raise PlanError(f"--check names {checked_level}, but the plan's `level` is {plan.level}: remove `level`.")
 
 
 def _find_level(names: Sequence[str]) -> str:
@@ -236,7 +232,7 @@ def choose_level(plan: Plan, system: System, workload: Workload) -> str:
     """
     if not suites.is_transactional(workload.header(plan).model):
         if plan.level:
-            raise PlanError(f"--level is about transactions, and {plan.workload} is not judged by one: add -w txn.")
+            raise PlanError(f"The plan has an isolation level, but {plan.workload} has no transactions: add -w txn.")
         return ""
     promises = promises_of(plan, system)
     requested = plan.level or _find_level(plan.check)
@@ -247,30 +243,24 @@ def choose_level(plan: Plan, system: System, workload: Workload) -> str:
 
 
 def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
-    """Return the checkers for exactly the plan's `guarantees`, as far as the workload can test them.
+    """Return the checkers for the guarantees in `plan.check`, as far as the workload can test them.
+
+    A guarantee that the workload cannot test directly is tested through the weaker guarantees that it implies.
 
     Raises:
         PlanError: The workload can test none of them.
     """
-    from splitbrain.checkers.core.advisory import Extra
-
-    names = plan.guarantees
+    names = plan.check
+    model = workload.header(plan).model
     allowed = set(_build_table(plan, names).guarantees)
-    if not plan.check:  # --promises also checks the weaker guarantees
-        allowed = {weaker for name in allowed for weaker in list_implied(name)}
-
-    # The workload's own checkers, if they check nothing beyond these guarantees.
-    chosen = []
-    covered = set()
-    for checker in workload.checkers(plan):
-        if isinstance(checker, Extra) and checker.info.name in plan.check:
-            checker = checker.checker  # the user asked for it, so it is not just advisory
-        if all(find_covering([name], allowed) for name in checker.info.judged):
-            chosen.append(checker)
-            covered.update({checker.info.name, *checker.info.judged})
+    direct = {name for checker in _select_checkers(plan, workload, allowed) for name in checker.info.judged}
+    for name in allowed - direct:
+        if not _can_check(name, model):
+            allowed.update(list_implied(name))
+    chosen = _select_checkers(plan, workload, allowed)
+    covered = {name for checker in chosen for name in (checker.info.name, *checker.info.judged)}
 
     # For each other guarantee, the checker of that name.
-    model = workload.header(plan).model
     chosen += suites.create_checkers([name for name in names if name not in covered and _can_check(name, model)])
 
     appends_to_lists = plan.workload == "txn" and not plan.options.get("values") and plan.options.get("writes") != 1
@@ -287,9 +277,21 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
             hint = " Add what reads must show, such as linearizability or eventual."
         elif better := choose_workload(names):
             hint = f" Use -w {better}."
-        flag = "--check" if plan.check else "--promises"
-        raise PlanError(f"The {plan.workload} workload tests none of {flag} {','.join(names)}.{hint}")
+        raise PlanError(f"The {plan.workload} workload tests none of --check {','.join(names)}.{hint}")
     return chosen
+
+
+def _select_checkers(plan: Plan, workload: Workload, allowed: Collection[str]) -> list[Checker]:
+    """Return the workload's checkers that check nothing beyond the `allowed` guarantees."""
+    from splitbrain.checkers.core.advisory import Extra
+
+    selected = []
+    for checker in workload.checkers(plan):
+        if isinstance(checker, Extra) and checker.info.name in plan.check:
+            checker = checker.checker  # the user asked for it, so it is not just advisory
+        if all(find_covering([name], allowed) for name in checker.info.judged):
+            selected.append(checker)
+    return selected
 
 
 def _can_check(name: str, model: str) -> bool:
@@ -305,13 +307,13 @@ def _can_check(name: str, model: str) -> bool:
 
 
 def find_untested_promises(test: ResolvedTest) -> dict[str, str]:
-    """Return the plan's `guarantees` that no checker of a test judges, each with options that would test it."""
+    """Return the guarantees in `plan.check` that no checker of a test judges, each with options that would test it."""
     guarantees, levels = find_tested(find_judged(test), level_of(test.plan.level) or STRICT)
-    if test.plan.check:  # a stronger guarantee does not show that sessions moved between replicas
-        guarantees -= set(OF_SESSIONS) - find_judged(test)
+    # A stronger guarantee does not show that sessions moved between replicas.
+    guarantees -= set(OF_SESSIONS) - find_judged(test)
     untested = {}
     guarantees.update(checker.info.name for checker in test.checkers)
-    for name in test.plan.guarantees:
+    for name in test.plan.check:
         level = level_of(name) if is_isolation_level(name) else None
         is_tested = name in guarantees if level is None else level.name in levels
         if not is_tested:

@@ -43,7 +43,7 @@ def read_and_judge(
     if not run.history_path.exists():
         failure = failure or Failure("harness", "The run recorded no history.")
         return None, result_of_failure(test, failure)
-    budget = budget or Budget(test.plan.check_budget_s)
+    budget = budget or Budget(test.plan.check_timeout_s)
     history = read_within(budget, run.history_path, read_history, run.history_path)
     blind_spots = run.read_optional(BLIND_SPOTS_FILE).decode(errors="replace").splitlines()
     facts = replace(
@@ -67,10 +67,10 @@ def result_of_failure(test: Test, failure: Failure) -> Result:
 
 
 def find_unchecked(test: Test) -> list[str]:
-    """Return the guarantees of the workload that the plan's own list of checkers or promises leaves out."""
-    if not test.plan.checkers and not test.plan.guarantees:
+    """Return the guarantees of the workload that --check leaves out."""
+    if not test.plan.check:
         return []
-    covered = set(test.plan.guarantees)
+    covered = set(test.plan.check)
     for checker in test.checkers:
         covered.update(checker.info.judged)
     unchecked = []

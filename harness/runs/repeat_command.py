@@ -77,7 +77,7 @@ def _is_practice_store(plan: Plan) -> bool:
 
 def _must_name_field(plan: Plan, defaults: Plan, name: str) -> bool:
     """Whether the command needs the flag of this field of the plan."""
-    if name in ("system", "on", "seed"):
+    if name in ("on", "seed"):
         return False  # the command begins with these
     if plan.episodes and name in FAULT_FIELDS:
         return False  # naming one would replace the default episodes
@@ -85,7 +85,7 @@ def _must_name_field(plan: Plan, defaults: Plan, name: str) -> bool:
     # In these cases, the field's default may differ from the one in `defaults`.
     if name == "nodes" and (environment_traits(plan.on).is_remote or not _is_practice_store(plan)):
         return True
-    if name == "workload" and (plan.level or plan.guarantees or is_url(plan.options.get("client"))):
+    if name == "workload" and (plan.level or plan.check or is_url(plan.options.get("client"))):
         return True
     if name == "nemesis" and "server" in plan.options and "{data}" not in str(plan.options["server"]):
         return True  # a server that keeps no data is killed only on request

@@ -86,7 +86,7 @@ POSITIVE_FIELDS: Final = (
     "op_timeout_s",
     "interval_s",
     "duration_s",
-    "check_budget_s",
+    "check_timeout_s",
 )
 
 
@@ -314,7 +314,7 @@ def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, 
     if not isinstance(system, Simulated):
         defaults.setdefault("on", "docker")
         defaults.setdefault("time_limit_s", system.lifecycle.run_s)
-    best_workload = "txn" if given.level else promises.choose_workload(given.guarantees)
+    best_workload = "txn" if given.level else promises.choose_workload(given.check)
     if best_workload == "session" and defaults.get("workload") == "register":
         defaults["workload"] = best_workload  # it needs no other operations
     elif best_workload:
@@ -375,7 +375,7 @@ def _complete_plan(selection: Selection, *, nodes_are_set: bool) -> Plan:
 def _find_level_of_url(plan: Plan, selection: Selection) -> str:
     """Return the isolation level that the clients of a URL ask for, if nothing else says what is promised."""
     clients = find_url_clients(plan.options)
-    is_declared = bool(plan.guarantees) or selection.system.promises is not None
+    is_declared = bool(plan.check) or selection.system.promises is not None
     if clients is None or is_declared or not suites.is_transactional(selection.workload.header(plan).model):
         return ""
     return clients.find_level(unprefix_options(plan.options, selection.system.name))
@@ -449,26 +449,10 @@ def can_stop_early(test: Test) -> bool:
 
 
 def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
-    """Return the checkers that the plan names. If it names none, its promises decide, or else its workload."""
-    if plan.guarantees and not plan.checkers:
+    """Return the checkers for the guarantees that the plan names, or else those of its workload."""
+    if plan.check:
         return tuple(promises.choose_checkers(plan, workload))
-    workload_checkers = {checker.info.name: checker for checker in workload.checkers(plan)}
-    if not plan.checkers:
-        return tuple(workload_checkers.values())
-    chosen = []
-    for checker in suites.create_checkers(plan.checkers):
-        if len(checker.info.judged) > 1:
-            # A combined checker is already configured with the guarantees that the plan names.
-            chosen.append(checker)
-        else:
-            # The workload's instance of the same checker has the workload's settings. But a checker that the plan
-            # names must decide the run, and not only advise.
-            own = workload_checkers.get(checker.info.name, checker)
-            chosen.append(checker if own.info.role == "advisory" else own)
-    return tuple(chosen)
-
-
-# ── refusals ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+    return tuple({checker.info.name: checker for checker in workload.checkers(plan)}.values())
 
 
 def _check_option(option: Option, value: Setting) -> Setting:
@@ -553,8 +537,8 @@ def _check_fit(test: Test) -> None:
     if plan.stop_on_violation and not can_stop_early(test):
         names = ", ".join(checker.info.name for checker in test.checkers)
         raise PlanError(f"The checkers of this run ({names}) judge only a finished run: leave out --stop-on-violation.")
-    if plan.checkers:
-        suites.require_fit(suites.create_checkers(plan.checkers), workload.header(plan).model, workload.operations)
+    if plan.check:
+        suites.require_fit(test.checkers, workload.header(plan).model, workload.operations)
     test.system.check_plan(plan)
     check_programs(plan, test.system)
     check_own_faults(plan, test.system)

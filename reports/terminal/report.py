@@ -9,8 +9,8 @@
      ...
 
 The guarantees, the faults, the counts of anomalies and what was not tested are never truncated, at any width. The
-report needs no colour, and a terminal without Unicode gets the picture in ASCII. `--details` adds every checker's
-summary, fault coverage and staleness.
+report needs no colour, and a terminal without Unicode gets the picture in ASCII. `--format details` adds every
+checker's summary, fault coverage and staleness.
 """
 
 from __future__ import annotations
@@ -506,7 +506,7 @@ class _ReportWriter:
         if fail_over := self._find_untried_fail_over():
             system = shlex.quote(sanitize(str(result.plan["system"]), limit=100))
             next_steps.append(
-                _Suggestion(add_to_command(f"splitbrain run {system} --faults {fail_over}"), "change the leader")
+                _Suggestion(add_to_command(f"splitbrain run {system} --nemesis {fail_over}"), "change the leader")
             )
 
         if environment_traits(result.plan.get("on")).is_simulated:
@@ -540,7 +540,7 @@ class _ReportWriter:
                 lines[-1].append(f"  {purpose}", "dim")
         return lines
 
-    # ── --details ────────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── --format details ──────────────────────────────────────────────────────────────────────────────────────────────
 
     def format_details(self) -> Iterator[Text]:
         """Yield what every checker says, how the operations ended, and the circumstances of the faults."""

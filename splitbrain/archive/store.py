@@ -45,7 +45,7 @@ from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Result
 
 T = TypeVar("T")
-FORMAT: Final = 3
+FORMAT: Final = 4
 """The version of a run directory's files. Raise it when a change would misread the runs that are already stored."""
 FORMAT_FILE: Final = "format"
 """Holds that number. A run directory without this file has format 1."""

@@ -88,7 +88,7 @@ def find_refusal(system: str) -> str:
         return ""
     return (
         f"The plan's system is the file {system}, which is not loaded because you have never run it here."
-        f" If you trust it, `splitbrain run {shlex.quote(system)} --dry` allows it."
+        f" If you trust it, `splitbrain run {shlex.quote(system)} --dry-run` allows it."
     )
 
 

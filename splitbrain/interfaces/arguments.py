@@ -23,6 +23,26 @@ if TYPE_CHECKING:
 
 JOBS_MAX: Final = 256
 UNITS_S: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "min": 60.0, "h": 3600.0}
+RENAMED_FLAGS: Final = {
+    "--again": "--rebuild",
+    "--budget": "--check-timeout",
+    "--check-budget": "--check-timeout",
+    "--checkers": "--check",
+    "--details": "--format",
+    "--dry": "--dry-run",
+    "--duration": "--fault-duration",
+    "--everything": "--all",
+    "--faults": "--nemesis",
+    "--level": "--check",
+    "--pro@mises": "--check",
+    "--round-time": "--run-time",
+    "--rounds": "--runs",
+}
+"""Former flags, for "Did you mean". They are not aliases."""
+REMOVED_FLAGS: Final = {
+    "--system": "Name the system without a flag, as in `splitbrain run etcd`.",
+    "--twice": "`splitbrain replay` repeats a simulated run and checks that it is identical.",
+}
 _JUST_BELOW_ZERO: Final = -1e-12
 """As an exclusive lower bound, it allows 0."""
 _NONE_WITH_NAMES: Final = "cannot combine none with other names"
@@ -154,7 +174,10 @@ class Parser(argparse.ArgumentParser):
         advice = self.advise(typed)
         if advice:
             return advice
-        meant = find_meant(typed, [*self.list_flags(), *self.other_flags])
+        if typed in REMOVED_FLAGS:
+            return f"unknown option {typed}. {REMOVED_FLAGS[typed]}"
+        flags = [*self.list_flags(), *self.other_flags]
+        meant = RENAMED_FLAGS[typed] if RENAMED_FLAGS.get(typed) in flags else find_meant(typed, flags)
         hint = f"Did you mean {meant!r}?" if meant else "See --help."
         return f"unknown option {typed}. {hint}"
 

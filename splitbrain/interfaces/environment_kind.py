@@ -84,7 +84,7 @@ class Environment:
         """Raise `PlanError` if the system cannot run with these options, on whichever machine."""
 
     def describe_source(self, system: System, options: Mapping[str, Any]) -> list[str]:
-        """Return lines for `--dry` that say where the servers' programs will come from, if there is a choice."""
+        """Return lines for `--dry-run` that say where the servers' programs will come from, if there is a choice."""
         return []
 
     def preloads_clocks(self, options: Mapping[str, Any]) -> bool:

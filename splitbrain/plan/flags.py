@@ -6,7 +6,6 @@ from splitbrain.plan.plan import Setting
 
 FLAGS: Final = {
     "on": "--on",
-    "system": "--system",
     "workload": "--workload",
     "nodes": "--nodes",
     "concurrency": "--concurrency",
@@ -18,14 +17,11 @@ FLAGS: Final = {
     "target": "--target",
     "partition": "--partition",
     "interval_s": "--interval",
-    "duration_s": "--duration",
+    "duration_s": "--fault-duration",
     "combine": "--combine",
     "quiet_s": "--quiet-period",
-    "check_budget_s": "--check-budget",
+    "check_timeout_s": "--check-timeout",
     "check": "--check",
-    "checkers": "--checkers",
-    "level": "--level",
-    "promises": "--promises",
     "stop_on_violation": "--stop-on-violation",
     "world": "--world",
 }

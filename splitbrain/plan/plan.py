@@ -31,6 +31,14 @@ COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "do
 """The names that Compose looks for, in its order. The first is our default."""
 FAULT_ALIASES: Final = {"clock": "clock-skew"}
 """Earlier names of fault types that plans and the command line still accept."""
+RENAMED_FIELDS: Final = {
+    "check_budget_s": "check_timeout_s",
+    "checkers": "check",
+    "epi@sodes": "scenarios",
+    "o@wn_faults": "custom_faults",
+    "pro@mises": "check",
+}
+"""Former fields, for "Did you mean". They are not aliases."""
 UPGRADE_OPTIONS: Final = ("upgrade_to", "upgrade_server", "upgrade_image")
 """The options that ask for a rolling upgrade."""
 
@@ -114,12 +122,11 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             replace the five fields above. A plan that says nothing about faults gets the default episodes.
         quiet_s: The pause between the final heal and the final reads. `runs/probes.py` adapts it to the cluster.
         options: The options of the system, the workload and the environment, by name.
-        check_budget_s: The deadline for all checkers together.
+        check_timeout_s: The deadline for all checkers together.
         check: The guarantees or the isolation level to check. Empty for those of the workload. A system guarantees
-            what is checked, unless it has a table of guarantees or the plan has `promises`.
-        checkers: The names of the checkers that judge the run. Empty for the workload's checkers.
-        level: The isolation level by which transactions are judged. Empty for the one that the system promises.
-        promises: The guarantees that the system promises; only these are judged. Empty for what the system declares.
+            what is checked, unless it has a guarantee table.
+        level: The isolation level at which transactions are checked. `resolve` derives it from `check`, or else from
+            the system's guarantee table. Empty for strict serializability.
         faults: An explicit list of faults, instead of random ones. It overwrites `nemesis` with their kinds.
         own_faults: Kinds of faults that the user's commands inject, by name. Unset, it is no part of the digest.
         operations: An explicit list of client operations, including final reads, instead of the workload's.
@@ -148,11 +155,9 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     episodes: tuple[str, ...] = ()
     quiet_s: float = 3.0
     options: dict[str, Setting] = msgspec.field(default_factory=dict)
-    check_budget_s: float = 120.0
+    check_timeout_s: float = 120.0
     check: tuple[str, ...] = ()
-    checkers: tuple[str, ...] = ()
     level: str = ""
-    promises: tuple[str, ...] = ()
     faults: tuple[PlannedFault, ...] | None = None
     own_faults: dict[str, OwnFault] | msgspec.UnsetType = msgspec.UNSET
     operations: tuple[PlannedOp, ...] | None = None
@@ -168,11 +173,6 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             kinds = sorted({fault.kind for fault in self.faults})
             msgspec.structs.force_setattr(self, "nemesis", tuple(kinds))
             msgspec.structs.force_setattr(self, "episodes", ())
-
-    @property
-    def guarantees(self) -> tuple[str, ...]:
-        """The guarantees that the user asked to check; () if the workload decides."""
-        return self.check or self.promises
 
     @property
     def traces_files(self) -> bool:
@@ -290,12 +290,8 @@ def merge_fields(base: Fields, changes: Fields) -> dict[str, Any]:
     merged = {**base, **changes}
     if "episodes" not in changes and any(name in changes for name in FAULT_FIELDS):
         merged.pop("episodes", None)
-    # --check and its older spellings override each other, as any option overrides a plan file.
-    if changes.get("checkers") and "check" not in changes:
-        merged.pop("check", None)
-    if changes.get("check"):
-        for name in {"checkers", "level"}.difference(changes):
-            merged.pop(name, None)
+    if changes.get("check") and "level" not in changes:
+        merged.pop("level", None)  # it was derived from the guarantees that `check` replaces
     for name in TABLES:
         if isinstance(base.get(name), Mapping) and isinstance(changes.get(name), Mapping):
             merged[name] = {**base[name], **changes[name]}
@@ -360,7 +356,7 @@ def _describe_error(error: str) -> str:
     wrong_type = re.fullmatch(r"Expected `(.+)`, got `(.+)` - at `\$\.(.+)`", error)
     if wrong_type is not None:
         expected, actual, field = wrong_type.groups()
-        if actual == "str" and re.fullmatch(r"faults(\[\d+\])?", field):  # as in `--faults kill`
+        if actual == "str" and re.fullmatch(r"faults(\[\d+\])?", field):  # as in `--nemesis kill`
             return "the field 'faults' lists single faults with their times. Name kinds of faults in 'nemesis'."
         return f"the field {field!r} must be {expected}, not {actual}."
     own_field = re.fullmatch(r"Object (contains unknown|missing required) field `(.+?)` - at `\$\.own_faults.*`", error)
@@ -372,6 +368,8 @@ def _describe_error(error: str) -> str:
     unknown_field = re.fullmatch(r"Object contains unknown field `(.+?)`(?: - at `\$\.(thresholds)`)?", error)
     if unknown_field is not None:
         field, is_in_thresholds = unknown_field.groups()
+        if field in RENAMED_FIELDS and not is_in_thresholds:
+            return f"there is no field {field!r}. Did you mean {RENAMED_FIELDS[field]!r}?"
         struct = Thresholds if is_in_thresholds else Plan
         return f"there is no field {field!r}.{suggest_name(field, struct.__struct_fields__)}"
     return f"this is not a plan: {error}."

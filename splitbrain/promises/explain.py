@@ -55,7 +55,7 @@ class RunPromises:
         settings: The value of each of its options, by the system's own names.
         judged: The guarantees by which the run's workload is judged. Others do not count against a stronger one: a
             session that stays with the primary reads its own writes, whatever standbys answer.
-        covers_all_faults: Whether the table also speaks of the faults that it does not mention, as `--promises` does.
+        covers_all_faults: Whether the table also speaks of the faults that it does not mention, as `--check` does.
     """
 
     system: str
@@ -78,7 +78,7 @@ class RunPromises:
         """
         mentioned = self._mentioned_faults
         names = set(mentioned.intersection(kinds))
-        # Without durability, `--promises` gives up data to a power failure. A disk error gets no such excuse.
+        # Without durability, `--check` gives up data to a power failure. A disk error gets no such excuse.
         plain = PLAIN_FAULTS - {"power"} if self.covers_all_faults else PLAIN_FAULTS
         for kind in kinds.keys() - mentioned:
             alike = [name for name in mentioned if kinds[kind].acts_like(find_facts(name))]

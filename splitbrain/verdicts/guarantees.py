@@ -197,7 +197,7 @@ OBJECTS: Final[Lattice] = {
     "writes-follow-reads": (),
 }
 OF_OBJECTS: Final = ("causal", *OBJECTS)
-"""The guarantees of single objects. "causal" is also an isolation level, but means this in `--promises`."""
+"""The guarantees of single objects. "causal" is also an isolation level, but means this in `--check`."""
 OF_SESSIONS: Final = tuple(name for name in OF_OBJECTS if name not in ("durability", "linearizability"))
 """The guarantees that relate the operations of one client to each other."""
 OF_LINEARIZABLE_OBJECTS: Final = ("append-only", "counter", "fenced-lock", "set-full", EXACTLY_ONCE, "unique-ids")
@@ -205,7 +205,7 @@ OF_LINEARIZABLE_OBJECTS: Final = ("append-only", "counter", "fenced-lock", "set-
 
 
 def is_isolation_level(name: str) -> bool:
-    """Whether a name in `--promises` means an isolation level."""
+    """Whether a name in `--check` means an isolation level."""
     return name not in OF_OBJECTS and level_of(name) is not None
 
 

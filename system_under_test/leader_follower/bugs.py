@@ -49,7 +49,7 @@ class BugSetting:
     quiet_s: float = 1.5
     rate: float = 120.0
     concurrency: int = 6
-    check_budget_s: float = 20.0
+    check_timeout_s: float = 20.0
     recovery_s_max: float | None = None
 
     def as_fields(self, bug: str, seed: int) -> dict[str, Any]:

@@ -49,7 +49,6 @@ SIZES: Final = {1: 1.3, 3: 2.0, 5: 0.9}
 """The weight of each other number of nodes. A single node has no replica that could hide what its disk has lost."""
 SIZING_FIELDS: Final = frozenset({"nodes", "faults", "episodes", "operations", "target"})
 """The fields of a plan that name the nodes, or are written for their number."""
-JUDGING_FIELDS: Final = frozenset({"check", "promises", "checkers"})
 """With these, a user says what must hold with the settings as they are."""
 UNUSUAL_OPTIONS: Final = 2.5
 """About how many options of a round are unusual. If all were at once, they would undo each other."""
@@ -101,7 +100,7 @@ class SetupDraws:
         self.supported = test.system.find_operations()
         self._has_programs = self.supported is None
 
-        is_judged_by_user = not JUDGING_FIELDS.isdisjoint(fields)
+        is_judged_by_user = "check" in fields
         self._promises = PromiseDraws(test, test.plan.options if is_judged_by_user else self._typed_options)
         self._plainest = Setup(
             workload=test.plan.workload, nodes=test.plan.nodes, configuration=self._promises.strongest

@@ -131,7 +131,7 @@ class Swarm:
         if not self._setups.tests:
             raise PlanError(
                 f"With these options and faults, {short_name(self.plan.system)} promises nothing that can be tested."
-                " Choose safer options or other faults, or say what you expect with --promises."
+                " Choose safer options or other faults."
             )
         self._keeps_data = may_kill_all(self.test) or self._setups.durable_test is not None
         if self._setups.durable_test is not None:
@@ -303,7 +303,7 @@ class Swarm:
 
     def _may_stop(self, test: Test) -> bool:
         """Whether a real round may end at its first violation."""
-        return self._may_stop_early and can_stop_early(test) and not test.plan.checkers and not test.plan.guarantees
+        return self._may_stop_early and can_stop_early(test) and not test.plan.check
 
     def _choose_world(self, world: dict[str, Setting], picks: Picks) -> dict[str, Setting]:
         """Choose the order in which the simulation runs callbacks, unless the user has."""

@@ -32,7 +32,7 @@ BASE: Final[dict[str, Any]] = {
     "duration_s": 0.9,
     "time_limit_s": 6.0,
     "quiet_s": 2.0,
-    "check_budget_s": 60.0,
+    "check_timeout_s": 60.0,
 }
 """Short runs with many faults: if a fault breaks a promise, one of the first few does."""
 TIMING: Final = ("interval_s", "duration_s", "time_limit_s", "quiet_s")

@@ -81,7 +81,7 @@ class Starter:
     def format_workload(self) -> str:
         """Return the line of a plan that chooses its workload. Most queues may deliver a message twice."""
         if self.workload == "queue":
-            return 'promises = ["at-least-once"]'
+            return 'check = ["at-least-once"]'
         return f"workload = {_quote(self.workload)}"
 
 
@@ -148,7 +148,7 @@ def draft_for_compose(file: Path, starter: Starter | None) -> Draft:
     starter = starter or target.starter
     promises = PROMISES.get(starter.workload if starter else target.workload)
     if promises:
-        fields.append(f"promises = {json.dumps(promises)}  # without durability, data may be lost in a kill")
+        fields.append(f"check = {json.dumps(promises)}  # without durability, data may be lost in a kill")
     if starter:
         fields.append(f"workload = {_quote(starter.workload)}")
         client, advice = [starter.format_option()], f"Fill in the functions of {starter.file}. "

@@ -75,6 +75,6 @@ def _quote(path: Path) -> str:
 def _render_skeleton(name: str, module: str) -> str:
     """The skeleton's source under another name."""
     source = (files("splitbrain.system_under_test") / "skeleton.py").read_text(encoding="utf-8")
-    source = re.sub(r"run (--system )?skeleton", f"run ./{module}.py", source)
+    source = re.sub(r"run skeleton", f"run ./{module}.py", source)
     class_name = name.title().replace("-", "")
     return source.replace("Skeleton", class_name).replace("skeleton", name)

@@ -19,14 +19,14 @@ def build_parser() -> Parser:
     )
     add_store(parser)
     add_known(parser)
-    parser.add_argument("--again", action="store_true", help="first rebuild the index from the run directories")
+    parser.add_argument("--rebuild", action="store_true", help="first rebuild the index from the run directories")
     return parser
 
 
 def main(argv: Sequence[str]) -> int:
     """Write the page and print its path; returns 0."""
     args = build_parser().parse_args(argv)
-    page = write_index(args.store or default_store(), args.known, again=args.again)
+    page = write_index(args.store or default_store(), args.known, again=args.rebuild)
     sys.stdout.write(f"{page}\n")
     return 0
 

@@ -81,7 +81,7 @@ def test_the_list_shows_the_role_cost_and_source_of_a_plugin(installed, capsys):
 
 
 def test_a_plugin_keeps_its_wording_and_ranking_after_it_is_uninstalled(installed, tmp_path, capsys):
-    assert check_read_of(7, tmp_path, "--checkers", "linearizability,no-sevens", "--json") == 1
+    assert check_read_of(7, tmp_path, "--check", "linearizability,no-sevens", "--json") == 1
     printed = capsys.readouterr().out
     assert json.loads(printed)["story"]["headline"] == "Sevens were read"
     installed.undo()
@@ -95,15 +95,15 @@ def test_a_plugin_keeps_its_wording_and_ranking_after_it_is_uninstalled(installe
 
 
 def test_a_plugin_names_what_held_and_the_models_that_it_can_judge(installed, tmp_path, capsys):
-    assert check_read_of(1, tmp_path, "--checkers", "no-sevens") == 0
+    assert check_read_of(1, tmp_path, "--check", "no-sevens") == 0
     assert "Freedom from sevens held." in capsys.readouterr().out
-    assert check_read_of(1, tmp_path, "--checkers", "no-sevens", "--model", "cas-register") == 254
+    assert check_read_of(1, tmp_path, "--check", "no-sevens", "--model", "cas-register") == 254
     assert "cannot judge the model cas-register, only register" in capsys.readouterr().err
 
 
 def test_a_plugin_without_info_is_told_what_to_add(installed, tmp_path, capsys):
     installed.delattr(NoSevens, "info")
-    assert check_read_of(1, tmp_path, "--checkers", "no-sevens") == 254
+    assert check_read_of(1, tmp_path, "--check", "no-sevens") == 254
     assert "info = CheckerInfo('no-sevens')" in capsys.readouterr().err
 
 

@@ -117,7 +117,9 @@ def test_a_nightly_case_is_a_plan(
     from splitbrain.harness.cli import main
 
     pretend_docker_works(monkeypatch)
-    assert main(["run", "--dry", "--on", environment, "--replication", replication, *shlex.split(case["flags"])]) == 0
+    assert (
+        main(["run", "--dry-run", "--on", environment, "--replication", replication, *shlex.split(case["flags"])]) == 0
+    )
     assert f'"replication": "{replication}"' in capsys.readouterr().out
     assert set(case["accept"][replication].split()) <= {"0", "1"}, "a job may accept only valid or violation"
 

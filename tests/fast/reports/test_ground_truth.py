@@ -4,7 +4,7 @@ from tests.support.ground_truth import MAIN_JOB, compare_reports, read_truth, re
 
 
 def test_the_reports_show_every_leader_fault_and_anomaly(tmp_path):
-    options = "--read follower --nodes 3 --target leader --time-limit 4 --interval 0.4 --duration 1 --seed 1"
+    options = "--read follower --nodes 3 --target leader --time-limit 4 --interval 0.4 --fault-duration 1 --seed 1"
     code, run = run_job(f"{MAIN_JOB} {options}", tmp_path)
     truth = read_truth(run)
     assert code == 1

@@ -25,7 +25,7 @@ SEND = [["send", "k0", 7]]
 
 
 def parse_plan(*words):
-    _, test = plan_arguments.parse(["--system", "kafka", *words])
+    _, test = plan_arguments.parse(["kafka", *words])
     return test.plan
 
 

@@ -12,7 +12,7 @@ from splitbrain.promises.explain import RunPromises
 
 
 def parse_test(arguments: str) -> Test:
-    _, test = plan_arguments.parse(["--system", *arguments.split()])
+    _, test = plan_arguments.parse([*arguments.split()])
     return test
 
 
@@ -63,7 +63,7 @@ def test_every_workload_of_a_table_judges_one_of_its_promises(system: str) -> No
 )
 def test_documented_behaviour_gets_its_reason_and_is_no_bug(arguments: str, guarantee: str, reason: str) -> None:
     # Only select the parts: a full parse would refuse power faults on a machine without loop devices.
-    _, fields = plan_arguments.parse_fields(["--system", *arguments.split()])
+    _, fields = plan_arguments.parse_fields([*arguments.split()])
     selection = select(fields)
     options = fill_in_options(selection)
     promises = RunPromises(selection.system.name, selection.system.promises, options)

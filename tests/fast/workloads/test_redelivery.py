@@ -34,11 +34,11 @@ def list_events(steps):
     ("steps", "options", "code", "text"),
     [
         ([PUT, GOT, GOT, EMPTY], "--model total-queue", 0, "1 came again, which is allowed"),
-        ([PUT, GOT, GOT, EMPTY], "--promises at-least-once", 0, "1 came again, which is allowed"),
-        ([PUT, GOT, GOT, EMPTY], "--promises exactly-once", 1, "add --check at-least-once"),
-        ([PUT, EMPTY, GOT], "--promises at-least-once", 0, "none twice"),
-        ([PUT, EMPTY], "--promises at-least-once", 1, "An acknowledged element was lost"),
-        ([PUT, EMPTY, ("enqueue", 2), ("dequeue", 2)], "--promises at-least-once", 2, "was not drained at the end"),
+        ([PUT, GOT, GOT, EMPTY], "--check at-least-once", 0, "1 came again, which is allowed"),
+        ([PUT, GOT, GOT, EMPTY], "--check exactly-once", 1, "add --check at-least-once"),
+        ([PUT, EMPTY, GOT], "--check at-least-once", 0, "none twice"),
+        ([PUT, EMPTY], "--check at-least-once", 1, "An acknowledged element was lost"),
+        ([PUT, EMPTY, ("enqueue", 2), ("dequeue", 2)], "--check at-least-once", 2, "was not drained at the end"),
     ],
 )
 def test_check_allows_a_redelivery_and_needs_a_drain_for_a_loss(steps, options, code, text, tmp_path, capsys):

@@ -58,7 +58,7 @@ def options(tickets: Path) -> set[str]:
     points = PROJECT["project"]["entry-points"]
     runs = [["run", "--workload", name] for name in points["splitbrain.workloads"]]
     runs += [["run", "--on", name] for name in points["splitbrain.environments"]]
-    runs += [["run", "--system", name] for name in points["splitbrain.systems"]]
+    runs += [["run", name] for name in points["splitbrain.systems"]]
     runs.append(["run", "--client", "http://{host}:{port}"])
     # In one process: each of so many starts would take a second.
     code = (

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.ground_truth import MAIN_JOB, WEAK, compare_reports, read_truth, restamp_as_on_docker, run_job
 
-BUSY = "--time-limit 12 --rate 50 --interval 0.7 --duration 1.5"
+BUSY = "--time-limit 12 --rate 50 --interval 0.7 --fault-duration 1.5"
 CONFIGURATIONS = {
     "correct": ("--target leader", 0),
     "overlapping faults": ("--combine --nodes 3", 0),

@@ -9,7 +9,7 @@ from tests.support.torture import many
 
 OBJECTS = ("counter", "ids", "queue", "lock", "append", "set", "set-remove", "txn", "ranges", "long-fork")
 WORKLOADS = pytest.mark.parametrize("workload", OBJECTS)
-FAST = ("--nodes", "3", "--interval", "1", "--duration", "1.5", "--quiet-period", "2")
+FAST = ("--nodes", "3", "--interval", "1", "--fault-duration", "1.5", "--quiet-period", "2")
 
 
 @pytest.fixture

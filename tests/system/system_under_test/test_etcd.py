@@ -23,7 +23,7 @@ def run(folder: Path, capsys: pytest.CaptureFixture[str], *words: str) -> dict[s
 def test_linearizable_reads_stay_so_under_faults_of_every_kind(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    faults = ("--nemesis", "partition,kill,pause", "--interval", "0.5", "--duration", "2", "--time-limit", "15")
+    faults = ("--nemesis", "partition,kill,pause", "--interval", "0.5", "--fault-duration", "2", "--time-limit", "15")
     result = run(tmp_path, capsys, "etcd", *faults)
     assert result["outcome"] == "valid", result
     tested = json.loads((Path(result["run"]) / "product.json").read_text())
@@ -40,7 +40,7 @@ WATCH = ("etcd-watch", "--workload", "watch", "--nodes", "3", "--concurrency", "
 
 
 def test_watch_streams_resume_without_a_gap(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    faults = ("--nemesis", "kill", "--target", "follower-1", "--interval", "2", "--duration", "1")
+    faults = ("--nemesis", "kill", "--target", "follower-1", "--interval", "2", "--fault-duration", "1")
     result = run(tmp_path, capsys, *WATCH, *faults, "--time-limit", "8")
     assert result["outcome"] == "valid", result
 

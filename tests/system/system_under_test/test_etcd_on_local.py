@@ -12,7 +12,7 @@ import pytest
 from splitbrain.harness.cli import main
 
 pytestmark = [pytest.mark.etcd, pytest.mark.namespaces]
-CUT_OFF_A_NODE = ("--nemesis", "partition", "--target", "follower-1", "--interval", "1", "--duration", "2")
+CUT_OFF_A_NODE = ("--nemesis", "partition", "--target", "follower-1", "--interval", "1", "--fault-duration", "2")
 
 
 def run_etcd(store: Path, capsys: pytest.CaptureFixture[str], *words: str) -> dict[str, Any]:

@@ -35,7 +35,18 @@ def test_the_lock_holder_is_found_when_a_fault_fires(
     environment: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     words = ("--on", environment, "--workload", "lock", "--nodes", "3", "--nemesis", ",".join(KINDS), "--seed", "7")
-    limits = ("--time-limit", "8", "--interval", "0.5", "--duration", "0.7", "--quiet-period", "1.5", "--rate", "60")
+    limits = (
+        "--time-limit",
+        "8",
+        "--interval",
+        "0.5",
+        "--fault-duration",
+        "0.7",
+        "--quiet-period",
+        "1.5",
+        "--rate",
+        "60",
+    )
     code = cli.main(["run", *words, *limits, "--target", "lock-holder", "--json", "--store", str(tmp_path)])
     result = json.loads(capsys.readouterr().out)
     assert (code, result["outcome"]) == (0, "valid"), (result["reason"], result["verdicts"])

@@ -15,19 +15,19 @@ pytestmark = pytest.mark.docker
 
 def run(folder: Path, capsys: pytest.CaptureFixture[str], *words: str) -> dict[str, Any]:
     """The result of one run of PostgreSQL."""
-    cli.main(["run", "--system", "postgres", "--store", str(folder), "--seed", "1", "--json", *words])
+    cli.main(["run", "postgres", "--store", str(folder), "--seed", "1", "--json", *words])
     return dict(json.loads(capsys.readouterr().out))
 
 
 def test_transactions_are_serializable_under_faults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     # After a restart of the primary, its standbys take up to 5 s to reconnect. Nothing commits until then.
-    faults = ("--nemesis", "partition,kill,pause", "--interval", "3", "--duration", "1.5", "--time-limit", "18")
+    faults = ("--nemesis", "partition,kill,pause", "--interval", "3", "--fault-duration", "1.5", "--time-limit", "18")
     result = run(tmp_path, capsys, "--workload", "txn", "--isolation", "serializable", *faults)
     assert result["outcome"] == "valid", result["reason"]
 
 
 def test_a_fail_over_loses_what_only_the_old_primary_had(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    faults = ("--nemesis", "postgres-fail-over", "--interval", "1.5", "--duration", "4", "--time-limit", "12")
+    faults = ("--nemesis", "postgres-fail-over", "--interval", "1.5", "--fault-duration", "4", "--time-limit", "12")
     result = run(tmp_path, capsys, "--workload", "set", *faults)
     assert result["outcome"] == "violation", result
     assert {fault["kind"] for fault in result["faults"]} == {"postgres-fail-over"}

@@ -77,7 +77,7 @@ def test_the_initial_value_can_be_given(tmp_path):
         (["check"], "which history?"),
         (["run", "--workload", "regster"], "Did you mean 'register'"),
         (["show", "nowhere"], "not a run directory"),
-        (["doctor", "mysql"], "`splitbrain run mysql --dry`"),
+        (["doctor", "mysql"], "`splitbrain run mysql --dry-run`"),
         (["list", "wokloads"], "workloads"),
         (["hunt", "--jobs", "257"], "can be at most 256 processes, not '257'"),
     ],
@@ -123,7 +123,7 @@ def test_help_exits_0_and_goes_to_standard_output(command, capsys):
 
 
 def test_a_dry_run_prints_the_plan_and_starts_nothing(tmp_path, capsys):
-    assert main(["run", "--dry", "--seed", "5", "--store", str(tmp_path / "store")]) == 0
+    assert main(["run", "--dry-run", "--seed", "5", "--store", str(tmp_path / "store")]) == 0
     assert json.loads(capsys.readouterr().out)["seed"] == 5
     assert not (tmp_path / "store").exists()
 
@@ -192,7 +192,7 @@ def test_a_long_history_of_transactions_is_judged_like_a_short_one(read_value, t
     printed = []
     for length in (reader.LONG, 0):
         monkeypatch.setattr(reader, "LONG", length)
-        code = main(["check", str(path), "--level", "strict-serializable"])
+        code = main(["check", str(path), "--check", "strict-serializable"])
         printed.append((code, capsys.readouterr().out))
     as_short, as_long = printed
     assert as_short == as_long
@@ -261,8 +261,8 @@ def test_transactions_without_a_name_are_judged(tmp_path, capsys):
         (("--model", "session"), 1, "one order of writes that respects real time"),
         (("--model", "session", "--sessions", "convergent"), 1, "one order of writes, regardless of real time"),
         (("--model", "session", "--sessions", "weak"), 0, "n order of writes for each session"),
-        (("--checkers", "monotonic-reads+writes-follow-reads", "--sessions", "weak,per-key"), 0, "each key by itself"),
-        (("--checkers", "monotonic-reads,writes-follow-reads", "--sessions", "weak,per-key"), 0, "each key by itself"),
+        (("--check", "monotonic-reads+writes-follow-reads", "--sessions", "weak,per-key"), 0, "each key by itself"),
+        (("--check", "monotonic-reads,writes-follow-reads", "--sessions", "weak,per-key"), 0, "each key by itself"),
     ],
 )
 def test_the_definition_of_session_guarantees_is_an_option_and_appears_in_the_verdict(
@@ -295,7 +295,7 @@ def test_a_history_without_real_time_is_judged_by_session_order(tmp_path, capsys
         assert json.loads(capsys.readouterr().out)["headline"] == headline
 
 
-@pytest.mark.parametrize("options", [("--checkers", "linearizability"), ()])
+@pytest.mark.parametrize("options", [("--check", "linearizability"), ()])
 def test_real_time_checkers_are_inconclusive_without_real_time(options, tmp_path, capsys):
     text = format_sequential([(0, "add", 1, 1), (1, "read", None, 0)])
     for order, code in (("", 1), ("session", 2)):
@@ -361,7 +361,7 @@ def test_drains_count_for_delivery_and_are_refused_for_order(tmp_path, capsys):
 )
 def test_a_checker_that_has_nothing_to_judge_says_so(checker, tmp_path, capsys):
     text = '{"process":0,"f":"ping"}\n{"process":0,"type":"ok","f":"ping"}\n'
-    assert main(["check", save(tmp_path, text), "--checkers", checker]) == 2
+    assert main(["check", save(tmp_path, text), "--check", checker]) == 2
     assert "no operation is a" in " ".join(capsys.readouterr().out.split())
 
 
@@ -423,5 +423,5 @@ def test_a_lone_surrogate_in_edn_is_refused_with_its_line(written, tmp_path, cap
     ],
 )
 def test_a_number_that_is_too_large_is_refused_with_its_limit(options, message, capsys):
-    assert main(["run", "--dry", *options]) == 254
+    assert main(["run", "--dry-run", *options]) == 254
     assert message in capsys.readouterr().err

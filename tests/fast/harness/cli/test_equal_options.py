@@ -47,7 +47,7 @@ def parse_plan(monkeypatch: pytest.MonkeyPatch) -> Any:
         names = staticmethod(registry.names)
 
     monkeypatch.setattr(resolve, "registry", FakeRegistry)
-    return lambda words: plan_arguments.parse(["--system", "etcd", *shlex.split(words)])[1].plan
+    return lambda words: plan_arguments.parse(["etcd", *shlex.split(words)])[1].plan
 
 
 def test_each_owner_gets_its_own_value(parse_plan: Any) -> None:

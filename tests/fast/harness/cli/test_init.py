@@ -127,7 +127,7 @@ def test_a_run_of_the_plan_for_a_service_soon_kills_its_database(monkeypatch: py
     assert "kill-all" in plan.episodes[:2]
 
 
-@pytest.mark.parametrize("line", ['promises = ["durability"]', "rate = 5"])
+@pytest.mark.parametrize("line", ['check = ["durability"]', "rate = 5"])
 def test_a_field_at_the_end_of_the_plan_is_sent_to_its_place(line: str) -> None:
     PLAN.write_text(f"[options]\n{line}\n")
     with pytest.raises(PlanError, match=r"move its line above \[options\]"):

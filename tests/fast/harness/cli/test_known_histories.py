@@ -137,7 +137,7 @@ GUARANTEES = ("sequential", "causal", "causal-convergent", "pram", "sessions", "
 def test_a_violation_of_each_guarantee_can_be_reported(checker, tmp_path, capsys):
     """A report must cope with every certificate: that of sequential consistency once ended it with a KeyError."""
     history = ROOT / "examples/histories/read-backwards.jsonl"
-    argv = ["check", str(history), "--model", "register", "--checkers", checker]
+    argv = ["check", str(history), "--model", "register", "--check", checker]
     argv += ["--html", str(tmp_path / "page.html")]
     assert main(argv) == 1
     assert "VIOLATION" in capsys.readouterr().out

@@ -29,7 +29,7 @@ def product_without_driver(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
 
 
 def test_run_says_what_to_install(capsys: pytest.CaptureFixture[str]) -> None:
-    assert cli.main(["run", "--system", "cache"]) == 254
+    assert cli.main(["run", "cache"]) == 254
     assert capsys.readouterr().err == f"splitbrain: {ADVICE}\n"
 
 
@@ -42,7 +42,7 @@ def test_all_systems_are_still_listed(capsys: pytest.CaptureFixture[str]) -> Non
 
 def test_the_product_s_faults_do_not_hide_the_others() -> None:
     assert "kill" in general_faults()
-    assert cli.main(["run", "leader-follower", "--matrix", "--dry"]) == 0
+    assert cli.main(["run", "leader-follower", "--matrix", "--dry-run"]) == 0
 
 
 def test_a_broken_driver_hides_only_its_product(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -32,7 +32,7 @@ def test_a_check_keeps_a_stored_violation_and_stays_inside_its_run(tmp_path: Pat
     store = tmp_path / os.fsdecode(b"any\xffbytes")
     assert main([*BUGGY.split(), "--store", str(store), "--json"]) == 1
     before = snapshot(store)
-    assert main(["check", str(store / "latest"), "--budget", "0.000001"]) == 1
+    assert main(["check", str(store / "latest"), "--check-timeout", "0.000001"]) == 1
     assert main(["check", str(store / "latest")]) == 1
     assert snapshot(store) == before
 
@@ -97,5 +97,5 @@ def test_in_our_format_a_failed_cas_is_an_observation_only_if_its_error_says_so(
     error_field = f',"error":"{error}"' if error else ""
     path = tmp_path / "history.jsonl"
     path.write_text(header + REFUSED_CAS % error_field)
-    options = ["--model", "cas-register", "--fail-cas", "returned", "--checkers", checker]
+    options = ["--model", "cas-register", "--fail-cas", "returned", "--check", checker]
     assert main(["check", str(path), *options]) == int(is_observed)

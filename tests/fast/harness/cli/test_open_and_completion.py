@@ -49,7 +49,7 @@ def test_an_invalid_duration_is_refused_with_an_example(text: str, capsys: pytes
 
 
 def test_options_in_milliseconds_take_units_too(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["run", "--heartbeat-ms", "1s", "--wait-ms", "40", "--dry"]) == 0
+    assert main(["run", "--heartbeat-ms", "1s", "--wait-ms", "40", "--dry-run"]) == 0
     plan = capsys.readouterr().out
     assert '"heartbeat_ms": 1000' in plan
     assert '"wait_ms": 40' in plan

@@ -53,5 +53,5 @@ def test_a_file_that_takes_too_long_to_read_is_inconclusive(tmp_path, monkeypatc
     path = tmp_path / "history.jsonl"
     path.write_text("")
     monkeypatch.setattr("splitbrain.harness.judging.whole_history.load_history", lambda path, given: endless(path))
-    assert main(["check", str(path), "--model", "register", "--budget", "0.1"]) == 2
+    assert main(["check", str(path), "--model", "register", "--check-timeout", "0.1"]) == 2
     assert "takes longer than the budget of 0.1 s" in capsys.readouterr().err

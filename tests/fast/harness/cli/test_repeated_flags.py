@@ -70,11 +70,11 @@ def test_every_repeated_flag_accumulates_or_warns(capsys):
 
 
 def test_aliases_accumulate_without_duplicates_and_replace_the_list_of_the_plan():
-    _, fields = plan_arguments.parse_fields(["--nemesis", "kill", "--faults", "pause,kill"], {"nemesis": ["power"]})
+    _, fields = plan_arguments.parse_fields(["--nemesis", "kill", "--nemesis", "pause,kill"], {"nemesis": ["power"]})
     assert fields["nemesis"] == ("kill", "pause")
 
 
-@pytest.mark.parametrize("values", ["none,kill", "none --faults kill", "kill --faults none"])
+@pytest.mark.parametrize("values", ["none,kill", "none --nemesis kill", "kill --nemesis none"])
 def test_none_contradicts_other_names(values):
     with pytest.raises(UsageError, match="cannot combine none with other names"):
         plan_arguments.parse_fields(["--nemesis", *values.split()])
@@ -86,7 +86,7 @@ def test_groups_of_nodes_do_not_accumulate():
 
 
 def test_a_warning_is_printed_once(capsys):
-    assert cli.main(["run", "--dry", "-w", "set", "-w", "counter", "--world", "loss=0,loss=0.1"]) == 0
+    assert cli.main(["run", "--dry-run", "-w", "set", "-w", "counter", "--world", "loss=0,loss=0.1"]) == 0
     assert capsys.readouterr().err.splitlines() == [
         "warning: --workload is given more than once; the last value is used.",
         "warning: The setting loss is given more than once; the last value is used.",

@@ -1,4 +1,4 @@
-"""What `splitbrain run` takes: a system, a file or a plan; its two help texts; its hints; and --dry."""
+"""What `splitbrain run` takes: a system, a file or a plan; its two help texts; its hints; and --dry-run."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def run_dry(capsys: Output, words: str) -> dict[str, Any]:
-    assert main(["run", *shlex.split(words), "--dry"]) == 0, capsys.readouterr().err
+    assert main(["run", *shlex.split(words), "--dry-run"]) == 0, capsys.readouterr().err
     plan: dict[str, Any] = json.loads(capsys.readouterr().out)
     return plan
 
@@ -58,7 +58,7 @@ def parse_defaults(text: str) -> dict[str, str]:
 @pytest.mark.parametrize("words", ["etcd@3.5 --nodes 5", "--nodes 5 etcd@3.5", "--nodes=5 --combine etcd@3.5"])
 def test_a_system_may_be_named_anywhere_and_means_the_same_as_the_option(words: str, capsys: Output) -> None:
     combine = "--combine" if "--combine" in words else ""
-    assert run_dry(capsys, f"{words} --seed 1") == run_dry(capsys, f"--system etcd@3.5 --nodes 5 --seed 1 {combine}")
+    assert run_dry(capsys, f"{words} --seed 1") == run_dry(capsys, f"etcd@3.5 --nodes 5 --seed 1 {combine}")
 
 
 def test_the_value_of_an_option_is_not_taken_for_a_system(capsys: Output) -> None:
@@ -84,7 +84,7 @@ def test_a_system_overrides_the_plan_file_and_options_override_both(capsys: Outp
 
 
 def test_faults_means_nemesis(capsys: Output) -> None:
-    assert run_dry(capsys, "--faults kill,pause")["nemesis"] == ["kill", "pause"]
+    assert run_dry(capsys, "--nemesis kill,pause")["nemesis"] == ["kill", "pause"]
 
 
 def test_the_repeat_command_names_the_system_first() -> None:
@@ -97,7 +97,7 @@ def test_the_repeat_command_names_the_system_first() -> None:
     [
         ("etdc", "There is no system or file 'etdc'. Did you mean 'etcd'?"),
         ("postgress@17", "Did you mean 'postgres'?"),
-        ("--system etdc", "Did you mean 'etcd'?"),
+        ("etdc", "Did you mean 'etcd'?"),
         ("./my_stor.py", "There is no file 'my_stor.py'. Did you mean 'my_store.py'?"),
         ("my_store", "Did you mean 'my_store.py'?"),
         ("plna.toml", "Did you mean 'plan.toml'?"),
@@ -121,7 +121,7 @@ def test_the_repeat_command_names_the_system_first() -> None:
         ("etcd --twice", "--twice needs the simulation"),
         ("etcd --on sim", "cannot run in the simulation"),
         ("etcd --matrix --on sim", "cannot run in the simulation"),
-        ("--faults kil", "Did you mean 'kill'?"),
+        ("--nemesis kil", "Did you mean 'kill'?"),
         ("--target nobody", "there is no node or group 'nobody'"),
         ("--store plan.toml/store", "No run can be kept in plan.toml/store"),
     ],
@@ -133,7 +133,7 @@ def test_a_dry_run_refuses_what_a_run_refuses_in_the_same_sentence(words: str, a
     (complaint,) = capsys.readouterr().err.splitlines()
     assert code in (254, 255)
     assert advice in complaint
-    assert main(["run", *words.split(), "--dry"]) == code
+    assert main(["run", *words.split(), "--dry-run"]) == code
     assert capsys.readouterr().err == f"{complaint}\n"
     assert not Path("store").exists()
 
@@ -150,7 +150,7 @@ def test_a_dry_run_refuses_what_a_run_refuses_in_the_same_sentence(words: str, a
     ],
 )
 def test_a_mistyped_placeholder_is_refused(option: str, command: str, meant: str, capsys: Output) -> None:
-    assert main(["run", "--server", "s", "--client", "c", option, command, "--dry"]) == 254
+    assert main(["run", "--server", "s", "--client", "c", option, command, "--dry-run"]) == 254
     complaint = capsys.readouterr().err
     assert f"{option}: " in complaint
     assert f"is no placeholder. Did you mean {meant}?" in complaint
@@ -168,11 +168,11 @@ def test_a_mistyped_placeholder_is_refused(option: str, command: str, meant: str
     ],
 )
 def test_other_braces_are_left_alone(command: str, capsys: Output) -> None:
-    assert run_dry(capsys, f"--server {shlex.quote(command)} --client c --faults kill")["options"]["server"] == command
+    assert run_dry(capsys, f"--server {shlex.quote(command)} --client c --nemesis kill")["options"]["server"] == command
 
 
 def test_a_placeholder_in_the_client_is_refused(capsys: Output) -> None:
-    assert main(["run", "--server", "s", "--client", "c {host}", "--dry"]) == 254
+    assert main(["run", "--server", "s", "--client", "c {host}", "--dry-run"]) == 254
     assert "--client: {host} is not filled in" in capsys.readouterr().err
 
 
@@ -187,9 +187,9 @@ def test_the_help_lists_the_placeholders_and_does_not_refer_to_itself(capsys: Ou
 @pytest.mark.parametrize(
     ("words", "advice"),
     [
-        ("--round-tim 5", "splitbrain hunt: unknown option --round-tim. Did you mean '--round-time'?"),
-        ("--runs 2", "use --rounds N"),
-        ("--dry", "`splitbrain run --dry` checks a plan"),
+        ("--round-tim 5", "splitbrain hunt: unknown option --round-tim. Did you mean '--run-time'?"),
+        ("--runs 2", "use --runs N"),
+        ("--dry-run", "`splitbrain run --dry-run` checks a plan"),
     ],
 )
 def test_hunt_suggests_an_alternative_to_an_option_that_it_refuses(words: str, advice: str, capsys: Output) -> None:
@@ -202,7 +202,7 @@ def test_a_dry_run_without_an_engine_prints_the_plan_and_fails(capsys: Output, m
         raise InfrastructureError("No engine.")
 
     monkeypatch.setattr(DockerEnvironment, "preflight", refuse)
-    assert main(["run", "--on", "docker", "--dry"]) == 255
+    assert main(["run", "--on", "docker", "--dry-run"]) == 255
     printed = capsys.readouterr()
     assert json.loads(printed.out)["on"] == "docker"
     assert "No engine. This works here: --on sim" in printed.err
@@ -211,18 +211,18 @@ def test_a_dry_run_without_an_engine_prints_the_plan_and_fails(capsys: Output, m
 @pytest.mark.parametrize(
     ("words", "is_hinted"),
     [
-        ("--duration 5m", True),
-        ("--duration 30", True),
-        ("--duration 10 --faults none", True),
-        ("--duration 10", False),
-        ("--duration 5m --time-limit 1h", False),
+        ("--fault-duration 5m", True),
+        ("--fault-duration 30", True),
+        ("--fault-duration 10 --nemesis none", True),
+        ("--fault-duration 10", False),
+        ("--fault-duration 5m --time-limit 1h", False),
         ("--time-limit 1", False),
     ],
 )
 def test_a_duration_that_cannot_be_meant_for_a_fault_gets_a_hint(words: str, is_hinted: bool, capsys: Output) -> None:
-    assert main(["run", *words.split(), "--dry"]) == 0
+    assert main(["run", *words.split(), "--dry-run"]) == 0
     hint = capsys.readouterr().err
-    assert ("--duration is the length of one fault" in hint and "--time-limit" in hint) == is_hinted
+    assert ("--fault-duration is the length of one fault" in hint and "--time-limit" in hint) == is_hinted
 
 
 @pytest.mark.parametrize("system", registry.names("systems"))
@@ -235,13 +235,13 @@ def test_the_help_is_short_and_states_the_defaults_that_a_dry_run_prints(system:
     assert "\n  --server CMD " in short
     assert "\n  --client URL|CMD " in short
 
-    words = "own --server s --client c --faults kill" if system == "own" else system
+    words = "own --server s --client c --nemesis kill" if system == "own" else system
     plan = run_dry(capsys, words)
     fields = {
         "--system": "system", "--on": "on", "--nodes": "nodes", "--workload": "workload", "--target": "target",
         "--time-limit": "time_limit_s", "--concurrency": "concurrency", "--rate": "rate", "--interval": "interval_s",
-        "--duration": "duration_s", "--op-timeout": "op_timeout_s", "--quiet-period": "quiet_s",
-        "--check-budget": "check_budget_s", "--partition": "partition",
+        "--fault-duration": "duration_s", "--op-timeout": "op_timeout_s", "--quiet-period": "quiet_s",
+        "--check-timeout": "check_timeout_s", "--partition": "partition",
     }  # fmt: skip
     actual = {option: format_value(plan[field]) for option, field in fields.items()}
     if system == "own" or plan["episodes"]:
@@ -286,7 +286,7 @@ def test_the_help_of_etcd_has_its_own_defaults_and_options(capsys: Output) -> No
         ("zookeeper@/no/such", 254, "there is no /no/such/lib/zookeeper*.jar"),
         ("etcd --upgrade-to /no/such", 254, "--upgrade-to takes no folder"),
         ("mysql@8.0.29", 254, "too old"),
-        ("mysql --faults mysql-fail-over --nodes 1", 254, "needs --nodes 2 or more"),
+        ("mysql --nemesis mysql-fail-over --nodes 1", 254, "needs --nodes 2 or more"),
         ("kubernetes --image official", 254, "no official image; leave out --image, or name an image.\n"),
     ],
 )
@@ -295,7 +295,7 @@ def test_a_dry_run_names_the_image_and_refuses_what_cannot_work(
 ) -> None:
     monkeypatch.setattr(DockerEnvironment, "preflight", lambda *_: None)
     monkeypatch.setattr(DockerEnvironment, "lacking", lambda *_: {})
-    assert main(["run", *words.split(), "--dry"]) == code
+    assert main(["run", *words.split(), "--dry-run"]) == code
     assert message in capsys.readouterr().err
 
 

@@ -12,7 +12,7 @@ from splitbrain.harness.cli import main
 from tests.support import ROOT
 
 Output = pytest.CaptureFixture[str]
-SHORT = ["--nodes", "3", "--time-limit", "0.3", "--quiet-period", "0", "--faults", "none", "--json"]
+SHORT = ["--nodes", "3", "--time-limit", "0.3", "--quiet-period", "0", "--nemesis", "none", "--json"]
 
 
 @pytest.fixture(autouse=True)

@@ -20,7 +20,7 @@ from splitbrain.harness.cli import main
 from tests.support import ROOT
 
 Output = pytest.CaptureFixture[str]
-SHORT = ["--time-limit", "0.3", "--quiet-period", "0", "--faults", "none", "--seed", "1"]
+SHORT = ["--time-limit", "0.3", "--quiet-period", "0", "--nemesis", "none", "--seed", "1"]
 HONEST = """from pathlib import Path
 
 from store_beside_it import MyStore
@@ -71,7 +71,7 @@ def test_a_file_runs_and_later_commands_find_it_from_another_folder(
     for command in ("replay", "show", "check"):
         assert main([command, str(run)]) == 0
         assert capsys.readouterr().err == ""
-    assert main([*shlex.split(result["repeat"])[1:], "--dry"]) == 0
+    assert main([*shlex.split(result["repeat"])[1:], "--dry-run"]) == 0
     assert json.loads(capsys.readouterr().out) == result["plan"]
 
 
@@ -85,14 +85,14 @@ def test_the_file_of_someone_elses_run_is_not_executed_until_the_user_runs_it(
     for words in (f"show {run}", f"check {run}"):
         assert main(words.split()) == 0
         assert "you have never run it here" in capsys.readouterr().err
-    for words in ("show --format files", "show store --web", "runs index --again"):
+    for words in ("show --format files", "show store --web", "runs index --rebuild"):
         assert main(words.split()) == 0
-    for words in ("replay", "shrink", f"run {run}/plan.json --dry", f"run {run}/plan.json --help"):
+    for words in ("replay", "shrink", f"run {run}/plan.json --dry-run", f"run {run}/plan.json --help"):
         assert main(words.split()) == 254
-        assert "honest.py --dry` allows it" in capsys.readouterr().err
+        assert "honest.py --dry-run` allows it" in capsys.readouterr().err
     assert not Path("mine/executed").exists()
 
-    assert main(["run", "mine/honest.py", "--dry"]) == 0
+    assert main(["run", "mine/honest.py", "--dry-run"]) == 0
     assert main(["replay"]) == 0
 
 
@@ -120,7 +120,7 @@ def test_a_plan_names_a_file_beside_itself(capsys: Output) -> None:
 
 def test_the_only_class_of_a_file_is_its_system(capsys: Output) -> None:
     Path("mine/other.py").write_text("from .store_beside_it import MyStore\nclass Other(MyStore):\n    nodes = 4\n")
-    assert main(["run", "mine/other.py", "--dry"]) == 0
+    assert main(["run", "mine/other.py", "--dry-run"]) == 0
     assert json.loads(capsys.readouterr().out)["nodes"] == 4
 
 
@@ -178,27 +178,27 @@ def test_an_exit_in_the_file_is_no_verdict(method: str, code: int, capsys: Outpu
 
 def test_an_exit_before_the_run_is_no_verdict(capsys: Output) -> None:
     Path("mine/bad.py").write_text(f"{CLASSES}    def check_plan(self, plan):\n        raise SystemExit(0)\n")
-    assert main(["run", "mine/bad.py", "--dry"]) == 254
+    assert main(["run", "mine/bad.py", "--dry-run"]) == 254
     assert "line 5: SystemExit: 0." in capsys.readouterr().err
 
 
 def test_only_the_file_can_import_what_lies_beside_it(folder: Path) -> None:
     Path("mine/planted.py").touch()
-    assert main(["run", "mine/honest.py", "--dry"]) == 0
+    assert main(["run", "mine/honest.py", "--dry-run"]) == 0
     assert importlib.util.find_spec("planted") is None
     assert str(folder / "mine") not in sys.path  # workers get this path
 
 
 def test_a_file_that_fails_to_load_is_not_remembered() -> None:
     Path("mine/bad.py").touch()
-    assert main(["run", "mine/bad.py", "--dry"]) == 254
-    assert main(["run", "mine/honest.py", "--dry"]) == 0
+    assert main(["run", "mine/bad.py", "--dry-run"]) == 254
+    assert main(["run", "mine/honest.py", "--dry-run"]) == 0
     assert Path("me/splitbrain/system-files").read_text() == f"{Path('mine/honest.py').resolve()}\n"
 
 
 def test_what_the_file_prints_is_not_part_of_the_result(capsys: Output) -> None:
     Path("mine/loud.py").write_text(f"{HONEST}print('hello')\n")
-    assert main(["run", "mine/loud.py", "--dry"]) == 0
+    assert main(["run", "mine/loud.py", "--dry-run"]) == 0
     printed = capsys.readouterr()
     assert json.loads(printed.out)["on"] == "sim"
     assert "hello" in printed.err
@@ -207,16 +207,16 @@ def test_what_the_file_prints_is_not_part_of_the_result(capsys: Output) -> None:
 @pytest.mark.parametrize(
     "words",
     [
-        "run deep.toml --dry",
-        "run deep.json --dry",
+        "run deep.toml --dry-run",
+        "run deep.json --dry-run",
         "nightly deep.toml",
-        "run long.toml --dry",
+        "run long.toml --dry-run",
         "nightly long.toml",
         "run --runs 99999999999999999999",
-        "run loop.py --dry",
-        "run pipe.py --dry",
-        "run --dry --on local --server true --client true --init-command=\udcff",
-        "run --dry --on local --nemesis kill --server true --client true --server-files LONG",
+        "run loop.py --dry-run",
+        "run pipe.py --dry-run",
+        "run --dry-run --on local --server true --client true --init-command=\udcff",
+        "run --dry-run --on local --nemesis kill --server true --client true --server-files LONG",
     ],
 )
 def test_absurd_input_is_a_usage_error(words: str, capsys: Output) -> None:

@@ -59,12 +59,12 @@ CORRECT = [
 @pytest.mark.parametrize(("model", "operations"), CORRECT)
 def test_no_checker_accuses_a_correct_history(model, operations):
     save(model, operations)
-    codes = {name: main(["check", FILE, "--checkers", name]) for name in registry.names("checkers")}
+    codes = {name: main(["check", FILE, "--check", name]) for name in registry.names("checkers")}
     assert {name: code for name, code in codes.items() if code not in (0, 2, 254)} == {}
 
 
 def test_a_run_refuses_a_checker_of_another_model(capsys):
-    assert main(["run", "--workload", "set", "--checkers", "monotonic-reads", "--time-limit", "1"]) == 254
+    assert main(["run", "--workload", "set", "--check", "monotonic-reads", "--time-limit", "1"]) == 254
     assert "monotonic-reads cannot judge the model set" in capsys.readouterr().err
 
 
@@ -103,7 +103,7 @@ def test_a_page_in_a_bad_place_is_refused_and_the_history_stays(page):
 
 def test_the_command_on_the_page_gives_the_same_verdict():
     save("register", '0 read "a"')
-    assert main(["check", FILE, "--initial", '"a"', "--checkers", "sequential,pram", "--html", "page.html"]) == 0
+    assert main(["check", FILE, "--initial", '"a"', "--check", "sequential,pram", "--html", "page.html"]) == 0
     command = re.search(r">splitbrain (check [^<]*)<", Path("page.html").read_text(encoding="utf-8"))[1]
     assert main(shlex.split(html.unescape(command))) == 0
 
@@ -126,7 +126,7 @@ def test_the_verdict_names_what_was_found(model, operations, message, capsys):
 
 def test_a_checker_that_reports_one_anomaly_per_key_gives_only_a_lower_bound(capsys):
     save("set-full", "0 add 1; 0 add 2; 1 read []")
-    assert main(["check", FILE, "--checkers", "linearizability"]) == 1
+    assert main(["check", FILE, "--check", "linearizability"]) == 1
     assert "at least 1 acknowledged element" in capsys.readouterr().out
 
 

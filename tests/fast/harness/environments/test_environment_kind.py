@@ -87,5 +87,5 @@ def test_cleanup_names_a_run_whose_harness_cannot_be_seen(
     )
     assert cleanup.main(["--on", "docker", "--run", "run-7"]) == 0
     skipped, summary = capsys.readouterr().out.splitlines()
-    assert skipped.endswith("splitbrain cleanup --run run-7 --everything")
+    assert skipped.endswith("splitbrain cleanup --run run-7 --all")
     assert summary == "0 removed."

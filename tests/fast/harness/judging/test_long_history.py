@@ -117,7 +117,7 @@ def test_a_guarantee_that_spans_keys_says_how_much_memory_is_enough(path, capsys
 
 @pytest.mark.parametrize(("broken", "outcome"), [((), "inconclusive"), ({5}, "violation")])
 def test_the_checkers_that_can_be_divided_run_although_another_cannot(path, broken, outcome, capsys):
-    result = check_json(capsys, write_registers(path, broken=broken), *SMALL, "--checkers", "linearizability,causal")
+    result = check_json(capsys, write_registers(path, broken=broken), *SMALL, "--check", "linearizability,causal")
     assert result["outcome"] == outcome
     assert "needs the whole history" in result["verdicts"][1]["reason"]
 
@@ -155,7 +155,7 @@ def make_run(capsys, store, *words):
 def test_a_long_run_is_not_called_valid_and_keeps_its_verdict(tmp_path, capsys):
     assert make_run(capsys, tmp_path) == "valid"
     stored = (tmp_path / "latest" / "verdict.json").read_bytes()
-    for words in ((), ("--checkers", "linearizability")):
+    for words in ((), ("--check", "linearizability")):
         result = check_json(capsys, tmp_path / "latest", *SMALL, *words)
         assert result["outcome"] == "inconclusive"
         assert result["verdicts"][0]["answer"] == "valid"

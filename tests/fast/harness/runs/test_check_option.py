@@ -47,7 +47,7 @@ def test_it_chooses_the_workload_and_exactly_the_named_checkers(options, workloa
         ("etcd", True),
         ("etcd --read serializable", False),
         ("--read follower", False),
-        ("--read follower --promises read-your-writes", True),
+        ("--read follower --check read-your-writes", True),
     ],
 )
 def test_checked_means_guaranteed_unless_a_table_or_the_plan_decides(options, is_bug, monkeypatch):
@@ -63,8 +63,8 @@ def test_checked_means_guaranteed_unless_a_table_or_the_plan_decides(options, is
         ("--check durability,statistics", "statistics is not a guarantee"),
         ("--check monotonic-read", "Did you mean 'monotonic-reads'"),
         ("--check serializable,read-committed", "several isolation levels"),
-        ("--check serializable --level read-committed", "leave out --level"),
-        ("--check durability --checkers pram", "--check replaces --checkers"),
+        ("--check serializable --check read-committed", "leave out --check"),
+        ("--check durability --check pram", "--check replaces --check"),
         ("--check monotonic-reads -w queue", "Use -w session"),
     ],
 )
@@ -75,7 +75,7 @@ def test_what_cannot_be_checked_is_rejected(options, message):
 
 @pytest.mark.parametrize("other", ["read-committed", "unique-ids", "at-least-once"])
 def test_a_run_rejects_guarantees_that_need_different_workloads(other, capsys):
-    assert main(["run", "--check", f"monotonic-reads,{other}", "--dry"]) == 254
+    assert main(["run", "--check", f"monotonic-reads,{other}", "--dry-run"]) == 254
     assert "cannot test monotonic-reads" in capsys.readouterr().err
 
 
@@ -110,7 +110,7 @@ def run_for_outcomes(options, store, capsys):
 
 
 def test_a_promise_that_is_not_checked_gets_a_row(tmp_path, capsys):
-    options = "--check linearizability --promises linearizability,causal --nemesis none --time-limit 0.5"
+    options = "--check linearizability --check linearizability,causal --nemesis none --time-limit 0.5"
     assert run_for_outcomes(options, tmp_path, capsys)["causal"] == "untested"
 
 

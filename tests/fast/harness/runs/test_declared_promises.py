@@ -49,8 +49,8 @@ def parse(arguments: str) -> Test:
         ("kafka --isolation read-uncommitted", "aborted-read", "log-consistency", False),
         ("kafka --isolation read-uncommitted", "lost-write", "durability log-consistency", True),
         (OWN, "stale-read", "linearizability", None),
-        (f"{OWN} --promises linearizability", "stale-read", "linearizability", True),
-        (f"{OWN} --promises linearizability", "lost-write", "durability", None),
+        (f"{OWN} --check linearizability", "stale-read", "linearizability", True),
+        (f"{OWN} --check linearizability", "lost-write", "durability", None),
     ],
 )
 def test_a_setting_excuses_only_the_anomalies_that_it_explains(
@@ -75,7 +75,7 @@ def test_a_setting_excuses_only_the_anomalies_that_it_explains(
 def test_without_durability_a_kill_may_lose_the_only_copy(
     promises: str, changes: dict[str, Any], promised: bool
 ) -> None:
-    test = parse(f"{OWN} -w append --promises {promises}")
+    test = parse(f"{OWN} -w append --check {promises}")
     plan = msgspec.structs.replace(test.plan, on="local", **changes)
     declared = promises_of(plan, test.system)
     assert declared is not None
@@ -91,9 +91,9 @@ def test_without_durability_a_kill_may_lose_the_only_copy(
         ("postgres -w txn", "monotonic-read-committed"),
         ("postgres -w txn --isolation repeatable-read", "snapshot-isolation"),
         ("postgres -w txn --isolation serializable", ""),
-        ("postgres --isolation repeatable-read --level serializable", "serializable"),
-        ("--level snapshot-isolation", "snapshot-isolation"),
-        (f"{OWN} --promises snapshot-isolation", "snapshot-isolation"),
+        ("postgres --isolation repeatable-read --check serializable", "serializable"),
+        ("--check snapshot-isolation", "snapshot-isolation"),
+        (f"{OWN} --check snapshot-isolation", "snapshot-isolation"),
     ],
 )
 def test_transactions_are_judged_by_the_level_that_is_asked_for_or_else_promised(arguments: str, level: str) -> None:
@@ -111,11 +111,11 @@ def test_transactions_are_judged_by_the_level_that_is_asked_for_or_else_promised
         ("--replication async", ""),
         ("--replication async --nemesis none", "linearizability durability"),
         ("postgres -w txn", "transactions"),
-        ("postgres --level serializable", ""),
+        ("postgres --check serializable", ""),
         (OWN, "linearizability durability"),
-        (f"{OWN} --promises linearizability", "linearizability"),
-        (f"{OWN} --promises read-your-writes,monotonic-reads", "read-your-writes monotonic-reads"),
-        (f"{OWN} -w register --promises monotonic-reads,durability", "monotonic-reads durability"),
+        (f"{OWN} --check linearizability", "linearizability"),
+        (f"{OWN} --check read-your-writes,monotonic-reads", "read-your-writes monotonic-reads"),
+        (f"{OWN} -w register --check monotonic-reads,durability", "monotonic-reads durability"),
     ],
 )
 def test_a_plan_says_which_of_its_guarantees_are_promised(arguments: str, promised: str) -> None:
@@ -143,10 +143,10 @@ def test_all_nodes_are_killed_only_where_data_must_survive(
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ("--promises linearisability", "no guarantee 'linearisability'"),
-        ("--level snapshot", "no isolation level 'snapshot'"),
-        ("-w register --level serializable", "add -w txn"),
-        ("-w counter --promises monotonic-reads", "tests none of"),
+        ("--check linearisability", "no guarantee 'linearisability'"),
+        ("--check snapshot", "no isolation level 'snapshot'"),
+        ("-w register --check serializable", "add -w txn"),
+        ("-w counter --check monotonic-reads", "tests none of"),
     ],
 )
 def test_promises_that_cannot_be_tested_are_refused(arguments: str, message: str) -> None:
@@ -197,16 +197,16 @@ def test_a_stale_mismatch_is_a_stale_read_if_the_client_compares_by_reading(
 @pytest.mark.parametrize(
     ("arguments", "untested"),
     [
-        ("--promises linearizability,durability,monotonic-reads,causal", {}),
-        ("--promises read-committed,durability", {}),
-        ("--promises causal,durability", {}),
-        ("--promises strict-serializable,linearizability", {}),
-        ("-w counter --promises linearizability,durability", {}),
-        ("--promises read-committed,durability --values 3", {"durability": "register"}),
-        ("--promises linearizability,serializable", {"linearizability": "register"}),
-        ("-w register --promises linearizability,serializable", {"serializable": "txn"}),
-        ("--promises read-committed,monotonic-reads", {"monotonic-reads": "session"}),
-        ("--promises serializable --level read-committed", {"serializable": "txn"}),
+        ("--check linearizability,durability,monotonic-reads,causal", {}),
+        ("--check read-committed,durability", {}),
+        ("--check causal,durability", {}),
+        ("--check strict-serializable,linearizability", {}),
+        ("-w counter --check linearizability,durability", {}),
+        ("--check read-committed,durability --values 3", {"durability": "register"}),
+        ("--check linearizability,serializable", {"linearizability": "register"}),
+        ("-w register --check linearizability,serializable", {"serializable": "txn"}),
+        ("--check read-committed,monotonic-reads", {"monotonic-reads": "session"}),
+        ("--check serializable --check read-committed", {"serializable": "txn"}),
     ],
 )
 def test_a_promise_that_a_run_cannot_test_is_named_with_the_way_to_test_it(
@@ -222,7 +222,7 @@ def test_a_promise_that_a_run_cannot_test_is_named_with_the_way_to_test_it(
 def test_a_committed_append_must_be_in_a_final_read_if_durability_is_promised(
     tmp_path: Path, finals: list[Any], answer: str
 ) -> None:
-    test = parse(f"{OWN} --promises read-committed,durability")
+    test = parse(f"{OWN} --check read-committed,durability")
     lines: list[Any] = [test.workload.header(test.plan)]
     for element, end in ((1, "ok"), (2, "fail"), (3, "info")):
         append = {"process": element, "f": "txn", "value": [["append", "x", element]]}
@@ -241,12 +241,12 @@ def test_a_committed_append_must_be_in_a_final_read_if_durability_is_promised(
 
 @pytest.mark.parametrize("promise", ["linearizability", "monotonic-reads", "snapshot-isolation", "eventual"])
 def test_only_durability_promises_anything_under_a_power_failure(promise: str) -> None:
-    test = parse(f"{OWN} --promises {promise}")
+    test = parse(f"{OWN} --check {promise}")
     assert find_promised(test, ["kill", "clock-skew"])
     assert not find_promised(test, ["kill", "power"])
-    assert find_promised(parse(f"{OWN} --promises {promise},durability"), ["power"])
+    assert find_promised(parse(f"{OWN} --check {promise},durability"), ["power"])
 
 
 def test_a_declared_promise_holds_under_a_fault_that_no_table_mentions() -> None:
-    test = parse(f"{OWN} --promises linearizability")
+    test = parse(f"{OWN} --check linearizability")
     assert promises_of(test.plan, test.system).explain_guarantee({"clock-skew"}, "linearizability").promised

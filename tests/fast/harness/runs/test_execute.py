@@ -74,7 +74,7 @@ def test_a_valid_run_passes():
     [
         ({"options": {"bug": "cas-outside-log", "keys": 1}, "rate": 1500}, None, "violation: (?s:.*)\n[a-z-]+: p"),
         ({"nemesis": ["kill"], "target": "none"}, None, "untested: (?s:.*)No kill was injected"),
-        ({"check_budget_s": 1e-9}, None, "inconclusive: "),
+        ({"check_timeout_s": 1e-9}, None, "inconclusive: "),
         ({}, NeverReady(), "infrastructure: (?s:.*)No node leads"),
     ],
 )

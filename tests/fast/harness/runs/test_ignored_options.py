@@ -64,22 +64,22 @@ def test_an_option_of_real_servers_applies_once_the_plan_has_what_it_needs(field
 
 def test_flags_cannot_change_listed_faults(warned):
     Path("plan.toml").write_text('[[faults]]\nkind = "kill"\nat_s = 1\n')
-    assert warned("run plan.toml --dry") == []
-    assert warned("run plan.toml --dry --nemesis pause --base-image x") == ["--nemesis", "--base-image"]
+    assert warned("run plan.toml --dry-run") == []
+    assert warned("run plan.toml --dry-run --nemesis pause --base-image x") == ["--nemesis", "--base-image"]
 
 
 def test_world_adds_to_the_settings_of_a_plan_file(warned):
     Path("plan.toml").write_text('world = { scheduler = "pct" }')
-    assert warned("run --dry --world pct_depth=2") == ["`world.pct_depth`"]
-    assert warned("run plan.toml --dry --world pct_depth=2") == []
+    assert warned("run --dry-run --world pct_depth=2") == ["`world.pct_depth`"]
+    assert warned("run plan.toml --dry-run --world pct_depth=2") == []
 
 
 def test_a_stored_plan_is_quiet_until_the_user_adds_to_it(warned):
     plan = resolve({"nemesis": ["kill"], "partition": "bridge"}).plan
     Path("plan.json").write_bytes(plan.to_json())
     splitbrain.resolve(plan)
-    assert warned(repeat_command(plan).removeprefix("splitbrain") + " --dry") == []
-    assert warned("run plan.json --dry --lease-ms 300") == ["--lease-ms"]
+    assert warned(repeat_command(plan).removeprefix("splitbrain") + " --dry-run") == []
+    assert warned("run plan.json --dry-run --lease-ms 300") == ["--lease-ms"]
 
 
 def test_the_test_of_a_shrunk_run_is_quiet():
@@ -98,21 +98,21 @@ def test_a_plan_object_warns_of_what_differs_from_the_defaults():
 
 def test_a_nightly_run_warns_of_what_applies_to_none_of_its_runs(warned):
     Path("night.toml").write_text('faults = [["kill"], ["partition"]]\n[[configurations]]\ncombine = true\n')
-    assert warned("nightly night.toml --dry --partition bridge") == ["--combine"]
+    assert warned("nightly night.toml --dry-run --partition bridge") == ["--combine"]
 
 
 def test_a_hunt_may_sample_the_mode_that_an_option_needs(warned):
     Path("night.toml").write_text('[[hunts]]\nplan = { workload = "register", nemesis = ["kill"] }\n')
-    assert warned("nightly night.toml --dry --lease-ms 300") == []
-    assert warned("nightly night.toml --dry --lease-ms 300 --lease off") == ["--lease-ms"]
+    assert warned("nightly night.toml --dry-run --lease-ms 300") == []
+    assert warned("nightly night.toml --dry-run --lease-ms 300 --lease off") == ["--lease-ms"]
 
 
 @pytest.mark.parametrize(
     ("command", "ignored"),
     [
-        ("check set.jsonl --json", "--details"),
+        ("check set.jsonl --json", "--format", "details"),
         ("check set.jsonl", "--fail-cas drop"),
-        ("check set.jsonl --checkers linearizability", "--level serializable"),
+        ("check set.jsonl --check linearizability", "--check serializable"),
         ("show set.jsonl", "--store other"),
         ("show set.jsonl", "--known known.toml"),
         ("demo anomalies --list", "--controls 2"),

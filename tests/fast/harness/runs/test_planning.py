@@ -127,7 +127,7 @@ def test_a_plan_file_with_a_mistake_is_refused_in_one_sentence(tmp_path, toml, c
         (["--workload", "txn", "--values", "-1"], "--values must be at least 0, not -1"),
         (["--workload", "txn", "--steps", "0"], "--steps must be at least 1, not 0"),
         (["--workload", "ranges", "--values", "0"], "--values must be at least 1, not 0"),
-        (["--compose-file", "x.yml", "--system", "etcd"], "--compose-file needs --on compose"),
+        (["--compose-file", "x.yml", "etcd"], "--compose-file needs --on compose"),
         (["--addresses", "a:1", "--client", "ask"], "--addresses needs --on running"),
         (["--leader-command", "who"], "--leader-command is for your own server"),
         (["--on", "compose", "--compose_file", "x.yml"], "Did you mean '--compose-file'"),

@@ -24,7 +24,7 @@ def check(tmp_path, capsys, operations, *options, **header):
 
 @pytest.mark.parametrize("level", ["strong-session-snapshot-isolation", "strict-serializable"])
 def test_a_session_that_misses_its_own_append_is_named_in_the_headline(tmp_path, capsys, level):
-    report = check(tmp_path, capsys, [txn(0, ["append", "a", 1]), txn(0, ["r", "a", []])], "--level", level)
+    report = check(tmp_path, capsys, [txn(0, ["append", "a", 1]), txn(0, ["r", "a", []])], "--check", level)
     assert "A client missed its own write" in report
     assert "No order fits: p0 ran T1 before T2, but T2 missed what T1 wrote to a." in report
 

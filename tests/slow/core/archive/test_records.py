@@ -41,5 +41,5 @@ def test_a_run_whose_record_is_cut_off_stays_in_an_index_that_is_made_again(tmp_
     main(["run", "--time-limit", "1", "--rate", "20", "--nemesis", "none", "--seed", "3", "--store", str(tmp_path)])
     [record] = index.read(tmp_path)
     (tmp_path / record.run / index.RECORD).write_bytes(record.to_line()[:50])
-    assert main(["runs", "index", "--again", "--store", str(tmp_path)]) == 0
+    assert main(["runs", "index", "--rebuild", "--store", str(tmp_path)]) == 0
     assert index.read(tmp_path) == [record]

@@ -135,4 +135,4 @@ def test_a_program_without_standard_output_keeps_its_exit_code(tmp_path: Path) -
 def test_a_simulating_command_whose_standard_streams_are_closed_exits_as_any_other(closed: str) -> None:
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONHASHSEED"}  # so it starts again
     closing = ["sh", "-c", f'exec "$@" {closed}', "sh"]
-    assert subprocess.run([*closing, *SPLITBRAIN, "run", "--dry"], env=environment, timeout=300).returncode == 0
+    assert subprocess.run([*closing, *SPLITBRAIN, "run", "--dry-run"], env=environment, timeout=300).returncode == 0

@@ -117,7 +117,7 @@ def test_the_summary_of_a_hunt_with_a_failed_run_fails_too(shards, monkeypatch):
         return CaseResult(outcome="valid", is_decided=True)
 
     make_cases_here(monkeypatch, make)
-    assert max(run_command(f"hunt --seed 1 --rounds 4 --shard {shard} --store jobs") for shard in shards) == 255
+    assert max(run_command(f"hunt --seed 1 --runs 4 --shard {shard} --store jobs") for shard in shards) == 255
     assert run_command("runs summary jobs") == 255
 
 

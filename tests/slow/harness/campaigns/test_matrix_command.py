@@ -83,7 +83,7 @@ def test_an_interrupted_table_is_not_reported_as_complete(monkeypatch, capsys, t
 
 
 def test_a_dry_table_runs_nothing(tmp_path, capsys) -> None:
-    assert main(["run", "leader-follower", "--matrix", "--dry", "--store", str(tmp_path / "store")]) == 0
+    assert main(["run", "leader-follower", "--matrix", "--dry-run", "--store", str(tmp_path / "store")]) == 0
     out = capsys.readouterr().out
     assert f"{SAFE}session\n" in out
     assert "durability must hold" in out

@@ -154,8 +154,8 @@ def test_runs_on_dask_travel_into_the_store_and_equal_local_ones(dask, tmp_path,
 
 def test_a_hunt_on_dask_finds_and_keeps_what_one_process_does(dask, tmp_path, capsys):
     def hunt(*words):
-        words = [*BUGGY.replace("--time-limit 0.8", "--round-time 2").split(), *words]
-        words += ["--seed", "1", "--rounds", "8", "--keep-going", "--no-shrink", "--json", "--store", str(tmp_path)]
+        words = [*BUGGY.replace("--time-limit 0.8", "--run-time 2").split(), *words]
+        words += ["--seed", "1", "--runs", "8", "--keep-going", "--no-shrink", "--json", "--store", str(tmp_path)]
         assert main(["hunt", *words]) == 1
         report = json.loads(capsys.readouterr().out)
         kept = [digest_of(Run(tmp_path / finding["run"]).history_path) for finding in report["findings"]]
@@ -165,7 +165,7 @@ def test_a_hunt_on_dask_finds_and_keeps_what_one_process_does(dask, tmp_path, ca
 
 
 def test_an_unreachable_dask_cluster_is_a_usage_error(tmp_path):
-    words = ["hunt", "--rounds", "1", "--executor", "dask://127.0.0.1:9", "--store", str(tmp_path / "store")]
+    words = ["hunt", "--runs", "1", "--executor", "dask://127.0.0.1:9", "--store", str(tmp_path / "store")]
     done = subprocess.run([sys.executable, "-m", "splitbrain", *words], capture_output=True, text=True)
     assert done.returncode == 254
     assert "no Dask scheduler answers at 127.0.0.1:9" in done.stderr

@@ -25,9 +25,9 @@ for command in (
     "doctor sim",
     "--completion bash",
     "run etcd --help-all",
-    "run --dry",
-    "run --matrix --dry",
-    "hunt --rounds 1 --round-time 4 --rate 50 --seed 1 --jobs 1",
+    "run --dry-run",
+    "run --matrix --dry-run",
+    "hunt --runs 1 --run-time 4 --rate 50 --seed 1 --jobs 1",
     "nightly night.toml --jobs 1",
     "demo anomalies --list",
 ):

@@ -32,6 +32,6 @@ def test_a_missing_engine_fails_the_command(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
-    write_entry("--system etcd")
+    write_entry("etcd")
     assert cli.main(["demo", "anomalies"]) == 255
     assert "Docker" in capsys.readouterr().err

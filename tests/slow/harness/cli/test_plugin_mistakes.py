@@ -75,7 +75,7 @@ def test_a_model_is_divided_for_the_memory_unless_it_joins_keys(body, more, code
 def test_a_divided_model_that_never_returns_is_ended(command, tmp_path):
     write_history(tmp_path, count=20_000)
     source = MODEL.format(body="__import__('time').sleep(600)", more="")
-    code, output = command(source, "check", "h.jsonl", "--memory", "10", "--budget", "2")
+    code, output = command(source, "check", "h.jsonl", "--memory", "10", "--check-timeout", "2")
     assert code == 2
     assert "budget" in output
 
@@ -99,7 +99,7 @@ def test_an_error_in_a_model_names_its_line(command, tmp_path):
 )
 def test_a_wrong_checker_is_inconclusive(verdict, sentence, polls, command, tmp_path):
     write_history(tmp_path, model="register", f="read")
-    code, output = command(CHECKER.format(verdict=verdict, polls=polls), "check", "h.jsonl", "--checkers", "mine")
+    code, output = command(CHECKER.format(verdict=verdict, polls=polls), "check", "h.jsonl", "--check", "mine")
     assert code == 2
     assert sentence in output
 
@@ -108,8 +108,8 @@ def test_a_wrong_checker_is_inconclusive(verdict, sentence, polls, command, tmp_
     ("source", "words", "sentence"),
     [
         ("MODELS = {'mine': 3}", [], "the model 'mine' is not a Model"),
-        ("CHECKERS = {'mine': 3}", ["--checkers", "mine"], "the checker 'mine' is not a class"),
-        ("CHECKERS = {'mine': 3}", ["--checkers", "yours"], "add --plugin FILE"),
+        ("CHECKERS = {'mine': 3}", ["--check", "mine"], "the checker 'mine' is not a class"),
+        ("CHECKERS = {'mine': 3}", ["--check", "yours"], "add --plugin FILE"),
         ("CHECKERS = {'mine': 3}", [], "add --plugin FILE"),
     ],
 )
@@ -127,7 +127,7 @@ def test_an_error_in_a_fault_is_shown_with_its_line(command):
 
 def test_the_printed_commands_name_the_plugin(command, tmp_path):
     source = (ROOT / "examples" / "plugins" / "empty_read.py").read_text()
-    _, output = command(source, "run", "--checkers", "never-empty", "--store", "store", *SHORT_RUN)
+    _, output = command(source, "run", "--check", "never-empty", "--store", "store", *SHORT_RUN)
     option = f"--plugin {tmp_path / 'mine.py'}"
     assert option in output.partition("repeat ")[2].partition(" run store")[0]
     assert option in output.partition("splitbrain replay")[2]

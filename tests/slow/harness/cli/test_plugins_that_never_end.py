@@ -49,23 +49,23 @@ def splitbrain(tmp_path):
 
 
 def test_a_check_ends_and_keeps_the_violation_that_another_checker_found(splitbrain):
-    code, answers = splitbrain("check history.jsonl --model register --checkers endless,linearizability --budget 3")
+    code, answers = splitbrain("check history.jsonl --model register --check endless,linearizability --check-timeout 3")
     assert code == 1
     assert answers["endless"] == "unknown"
     assert answers["linearizability"] == "invalid"
 
 
-@pytest.mark.parametrize("options", ["", "--checkers linearizability --jobs 2"])
+@pytest.mark.parametrize("options", ["", "--check linearizability --jobs 2"])
 def test_a_check_and_its_page_end_although_the_model_does_not(splitbrain, tmp_path, options):
-    code, answers = splitbrain(f"check history.jsonl --model endless --budget 3 --html page.html {options}")
+    code, answers = splitbrain(f"check history.jsonl --model endless --check-timeout 3 --html page.html {options}")
     assert code == 2
     assert answers["linearizability"] == "unknown"
     assert (tmp_path / "page.html").exists()
 
 
 def test_a_run_ends_inconclusive(splitbrain, tmp_path):
-    (tmp_path / "plan.toml").write_text("time_limit_s = 1\ncheck_budget_s = 3\nnemesis = []\nseed = 1\n")
-    code, answers = splitbrain("run plan.toml --checkers endless,linearizability --store store")
+    (tmp_path / "plan.toml").write_text("time_limit_s = 1\ncheck_timeout_s = 3\nnemesis = []\nseed = 1\n")
+    code, answers = splitbrain("run plan.toml --check endless,linearizability --store store")
     assert code == 2
     assert answers["endless"] == "unknown"
     assert answers["linearizability"] == "valid"

@@ -14,7 +14,7 @@ import pytest
 from tests.support import ROOT
 
 HONEST = "from my_store import MyStore\n\nSYSTEM = MyStore(honest=True)\n"
-SHORT = ("--time-limit", "1", "--quiet-period", "0", "--faults", "none")
+SHORT = ("--time-limit", "1", "--quiet-period", "0", "--nemesis", "none")
 
 
 @pytest.mark.parametrize("has_state", [True, False], ids=["with a folder for state", "without one"])

@@ -208,7 +208,7 @@ def test_a_hunt_ends_at_a_wrong_program(tmp_path: Path, capfd: pytest.CaptureFix
             "1",
             "--jobs",
             "1",
-            "--rounds",
+            "--runs",
             "2",
         ]
         code = main([*words, "--client", f"{sys.executable} {tmp_path / 'client.py'}", "--store", str(tmp_path)])

@@ -55,7 +55,7 @@ def test_the_document_adds_an_anomaly_that_is_shown_without_its_file(
 
 
 STALE = "--read follower --nemesis partition"
-LOSSY = "--replication async --nemesis partition --target leader --interval 0.7 --duration 0.9"
+LOSSY = "--replication async --nemesis partition --target leader --interval 0.7 --fault-duration 0.9"
 
 
 @pytest.mark.parametrize(

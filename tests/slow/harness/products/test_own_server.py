@@ -47,7 +47,7 @@ def test_shell_variables_and_other_braces_stay():
         ("--on running --addresses a:1 --nodes 3", "leave out --nodes"),
         ("--on running --addresses http://a:1", "is not HOST:PORT"),
         ("--on running --addresses a:70000", "is not HOST:PORT"),
-        ("--system leader-follower --on sim", "needs real time"),
+        ("leader-follower --on sim", "needs real time"),
     ],
 )
 def test_a_plan_that_cannot_work_is_refused_before_it_starts(words, advice):
@@ -158,7 +158,7 @@ def test_servers_that_exited_are_named_in_one_line():
 
 
 def test_the_help_leads_to_these_options(capsys):
-    for words, expected in (([], "run own --help"), (["--system", "own"], "--leader-command")):
+    for words, expected in (([], "run own --help"), (["own"], "--leader-command")):
         with pytest.raises(SystemExit):
             parse([*words, "--help"])
         assert expected in capsys.readouterr().out

@@ -7,7 +7,7 @@ from splitbrain.harness.cli import main
 
 def test_a_weak_store_of_local_processes_is_stopped_long_before_its_time_limit(tmp_path, capsys):
     weak = ["--on", "local", "--replication", "async", "--read", "follower", "--workload", "session"]
-    weak += ["--promises", "read-your-writes"]
+    weak += ["--check", "read-your-writes"]
     limits = ["--nemesis", "none", "--time-limit", "120", "--quiet-period", "0.5", "--stop-on-violation"]
     assert main(["run", *weak, *limits, "--json", "--store", str(tmp_path)]) == 1
     result = json.loads(capsys.readouterr().out)

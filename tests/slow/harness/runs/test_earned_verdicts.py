@@ -37,7 +37,7 @@ def test_a_run_without_faults_says_so(run):
     assert result["headline"] == "Linearizability and durability held. No faults were injected."
 
 
-DEAD = ("--nemesis", "kill", "--target", "all", "--interval", "0.1", "--duration", "60", "--time-limit", "20")
+DEAD = ("--nemesis", "kill", "--target", "all", "--interval", "0.1", "--fault-duration", "60", "--time-limit", "20")
 
 
 def test_a_cluster_that_is_dead_all_the_time_is_not_valid(run):
@@ -47,7 +47,7 @@ def test_a_cluster_that_is_dead_all_the_time_is_not_valid(run):
     assert "No operation succeeded in the last 19.9 of the 20.0 s" in result["reason"]
 
 
-@pytest.mark.parametrize("words", [[], ["--checkers", "linearizability"], ["--model", "cas-register"]])
+@pytest.mark.parametrize("words", [[], ["--check", "linearizability"], ["--model", "cas-register"]])
 def test_a_run_that_is_untested_stays_so_however_it_is_judged_again(run, tmp_path, capsys, words):
     run(*DEAD, "--seed", "1")
     assert main(["check", str(tmp_path / "latest"), *words]) == 2
@@ -71,14 +71,14 @@ EVENTUAL = ("--workload", "set", "--replication", "async", "--read", "follower",
 
 def test_an_eventually_consistent_system_passes_when_asked_for_less_and_the_headline_says_so(run):
     assert run(*EVENTUAL, "--time-limit", "5")[0] == 1
-    code, result = run(*EVENTUAL, "--time-limit", "5", "--checkers", "set-final")
+    code, result = run(*EVENTUAL, "--time-limit", "5", "--check", "set-final")
     assert code == 0
     assert result["headline"] == "Set final held. No faults were injected. Set full was not checked."
-    assert "--checkers set-final" in result["repeat"]
+    assert "--check set-final" in result["repeat"]
 
 
 def test_a_run_that_only_measures_is_not_valid(run):
-    code, result = run("--time-limit", "1", "--nemesis", "none", "--checkers", "statistics")
+    code, result = run("--time-limit", "1", "--nemesis", "none", "--check", "statistics")
     assert code == 2
     assert result["outcome"] == "untested"
 

@@ -35,7 +35,7 @@ VALUES = {
 NOT_IN_HISTORY = {
     "selects other servers": {"on", "system"},
     "is for the checkers": {
-        "check_budget_s",
+        "check_timeout_s",
         "check",
         "checkers",
         "level",

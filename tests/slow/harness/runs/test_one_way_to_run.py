@@ -60,7 +60,7 @@ VARIATIONS = {
     "quiet_s": Variation(0.5),
     "options": Variation({"read": "follower"}),
     # So short that it is over when it begins. A nanosecond is not: the processor's clock may stand still between ticks.
-    "check_budget_s": Variation(1e-30),
+    "check_timeout_s": Variation(1e-30),
     "check": Variation(["read-your-writes"]),
     "checkers": Variation(["statistics"]),
     "level": Variation("read-committed", {"workload": "txn", **STALE}),
@@ -196,7 +196,7 @@ rate = 50.0
 nemesis = ["partition"]
 target = "leader"
 stop_on_violation = true
-promises = ["linearizability", "durability"]
+check = ["linearizability", "durability"]
 options = { replication = "async" }
 """
 

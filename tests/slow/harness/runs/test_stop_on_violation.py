@@ -10,7 +10,7 @@ WEAK = ["run", "--on", "sim", "--seed", "3", "--replication", "async", "--read",
 
 
 def run(tmp_path, capsys, *words, promised="linearizability"):
-    promises = ["--promises", f"{promised},durability"] if promised else []
+    promises = ["--check", f"{promised},durability"] if promised else []
     code = main([*WEAK, *promises, "--stop-on-violation", "--json", "--store", str(tmp_path), *words])
     return code, json.loads(capsys.readouterr().out)
 

@@ -18,7 +18,7 @@ from tests.support.torture import gate_or_torture
 
 BUGGY = {
     "without a fault": "--bug cas-outside-log --keys 1 --rate 1500 -c 8 --time-limit 0.3 --nemesis none",
-    "with a fault": "--bug read-without-confirmation --nemesis partition --target leader --interval 0.2 --duration 0.35"
+    "with a fault": "--bug read-without-confirmation --nemesis partition --target leader --interval 0.2 --fault-duration 0.35"
     " --rate 120 -c 6 --time-limit 2 --heartbeat-ms 20 --election-timeout-ms 100 --wait-ms 300",
 }
 

@@ -162,7 +162,7 @@ def test_on_docker_without_an_engine(judged):
     assert not judged.anomalies()
 
 @simulate(nemesis=("partition",), target="leader", time_limit_s=15.0, checkers=("linearizability",),
-          check_budget_s=0.001, options={"replication": "async", "values": 3}, **SMALL)
+          check_timeout_s=0.001, options={"replication": "async", "values": 3}, **SMALL)
 def test_nothing_was_decided(judged):
     assert not judged.anomalies()
 

@@ -31,7 +31,7 @@ BOUNDED = ("--read", "bounded", "--workload", "session", "--nemesis", "partition
 def run_json(tmp_path, capsys):
     """Run the command, and return its exit code and what it printed as JSON."""
 
-    def run(*words, seed, seconds=6, timing=("--interval", "0.5", "--duration", "1.5")):
+    def run(*words, seed, seconds=6, timing=("--interval", "0.5", "--fault-duration", "1.5")):
         capsys.readouterr()
         limits = ("--nodes", "3", "--seed", str(seed), "--time-limit", str(seconds), "--quiet-period", "2")
         code = main(["run", *timing, *words, *limits, "--store", str(tmp_path / "store"), "--json"])
@@ -59,14 +59,14 @@ def failed_checkers(result):
 @pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.torture)])
 @pytest.mark.parametrize("name", SAFE)
 def test_promised_guarantees_hold_under_all_faults(name, seed, run_json):
-    rare = ("--interval", "2", "--duration", "0.5")  # with more faults, three nodes would hardly ever serve
+    rare = ("--interval", "2", "--fault-duration", "0.5")  # with more faults, three nodes would hardly ever serve
     code, result = run_json(*SAFE[name], *ALL_FAULTS, seed=seed, seconds=12, timing=rare)
     assert (code, result["outcome"]) == (0, "valid"), describe(result)
     assert {fault["kind"] for fault in result["faults"]} & {"clock-skew", "partition", "pause", "kill", "power"}
 
 
 def test_a_lease_on_the_wall_clock_is_broken_by_jumps(run_json):
-    timing = ("--interval", "0.3", "--duration", "3")
+    timing = ("--interval", "0.3", "--fault-duration", "3")
     runs = (run_json(*WALL, seed=seed, seconds=15, timing=timing) for seed in range(1, 31))
     assert any(code == 1 and failed_checkers(result) == {"linearizability"} for code, result in runs)
 

@@ -14,8 +14,8 @@ from splitbrain.history.files import read_content
 from splitbrain.system_under_test.leader_follower.core.sessions import SessionTable
 from tests.support.torture import many
 
-KILLS = ("--nemesis", "kill", "--target", "leader", "--interval", "0.6", "--duration", "0.6")
-CUTS = ("--nemesis", "partition", "--target", "leader", "--interval", "0.6", "--duration", "1.2")
+KILLS = ("--nemesis", "kill", "--target", "leader", "--interval", "0.6", "--fault-duration", "0.6")
+CUTS = ("--nemesis", "partition", "--target", "leader", "--interval", "0.6", "--fault-duration", "1.2")
 ONCE = ("--exactly-once", "true")
 FORWARD = ("--forward", "true")
 SNAPSHOTS = ("--snapshot-entries", "40")
@@ -99,7 +99,16 @@ def test_retries_without_deduplication_are_a_violation(run_counter, monkeypatch)
 @pytest.mark.parametrize("forward", ["true", "false"])
 def test_increments_are_counted_once_for_many_seeds_and_all_faults(forward, run_counter, seeds):
     for seed in seeds:
-        words = ("--nemesis", "partition,kill,pause,power", "--interval", "1", "--duration", "1", "--forward", forward)
+        words = (
+            "--nemesis",
+            "partition,kill,pause,power",
+            "--interval",
+            "1",
+            "--fault-duration",
+            "1",
+            "--forward",
+            forward,
+        )
         code, result, events = run_counter(*words, *ONCE, seed=seed, seconds=20)
         assert (code, result["outcome"]) == (0, "valid"), (result["repeat"], result["headline"])
         finals = final_values(events)

@@ -12,7 +12,7 @@ from splitbrain.harness.cli import main
 from splitbrain.history.files import read_content
 from tests.support.torture import gate_or_torture, many
 
-FAST = ("--nodes", "3", "--interval", "1", "--duration", "1.5")
+FAST = ("--nodes", "3", "--interval", "1", "--fault-duration", "1.5")
 QUORUM = ("--replication", "quorum", "--read", "leader")
 SAFE = {
     "all one by one": (*QUORUM, "--nemesis", "partition,kill,pause,power"),

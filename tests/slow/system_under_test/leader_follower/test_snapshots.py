@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.cli import main
 
 SMALL = ("--snapshot-entries", "50", "--segment-bytes", "4000")
-FAST = ("--nodes", "3", "--interval", "1", "--duration", "1.5", "--time-limit", "6", "--quiet-period", "2")
+FAST = ("--nodes", "3", "--interval", "1", "--fault-duration", "1.5", "--time-limit", "6", "--quiet-period", "2")
 
 
 @pytest.mark.parametrize("nemesis", ["power", "kill", "partition", "partition,kill,pause,power"])

@@ -73,19 +73,19 @@ def test_without_fencing_two_leaders_are_accepted():
 
 def test_a_leader_that_does_not_ask_whether_it_still_leads_serves_stale_reads():
     # Many failovers and many reads, because an old leader serves stale data only briefly before it steps down.
-    frequent = f"{FAILOVER} --interval 0.3 --duration 0.6 --time-limit 12 --rate 400"
+    frequent = f"{FAILOVER} --interval 0.3 --fault-duration 0.6 --time-limit 12 --rate 400"
     assert not run(f"{frequent} --read leader").broken
     assert "linearizability" in run(f"{frequent} --read leader-local").broken
 
 
 def test_a_lease_keeps_a_second_leader_away_but_not_on_a_clock_that_can_be_set():
     # The followers are cut off and their clocks jump ahead, so their promises expire before the leader's lease.
-    jumps = "--nemesis clock-skew,partition --combine --target followers --interval 0.5 --duration 1.2 --time-limit 15"
+    jumps = "--nemesis clock-skew,partition --combine --target followers --interval 0.5 --fault-duration 1.2 --time-limit 15"
     assert not run(f"{jumps} --read lease --lease-ms 1500 --lease monotonic").broken
     assert "linearizability" in run(f"{jumps} --read lease --lease-ms 1500 --lease wall").broken
 
 
 def test_only_what_is_synced_before_it_is_acknowledged_survives_a_loss_of_power():
-    power_cuts = "--nemesis power --target all --duration 0.7"
+    power_cuts = "--nemesis power --target all --fault-duration 0.7"
     assert not run(f"{power_cuts} --fsync always").broken
     assert "durability" in run(f"{power_cuts} --fsync never").broken

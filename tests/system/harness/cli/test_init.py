@@ -45,7 +45,7 @@ def test_a_new_product_runs_at_once_without_being_installed(
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     monkeypatch.chdir(tmp_path)
     assert cli.main(["init", "my-store"]) == 0
-    faults = ("--nemesis", "partition", "--interval", "1", "--duration", "2")
+    faults = ("--nemesis", "partition", "--interval", "1", "--fault-duration", "2")
     done = splitbrain(
         tmp_path,
         "run",

@@ -33,7 +33,7 @@ SHORT = [
     "5",
     "--interval",
     "0.3",
-    "--duration",
+    "--fault-duration",
     "0.5",
     "--combine",
     "--nemesis",
@@ -157,7 +157,7 @@ def test_a_harness_on_local_that_is_killed_leaves_nothing_behind(tmp_path: Path)
 
 
 SIMULATIONS = {
-    "hunt": ["--nodes", "3", "--round-time", "0.3", "--nemesis", "kill", "--jobs", "2"],
+    "hunt": ["--nodes", "3", "--run-time", "0.3", "--nemesis", "kill", "--jobs", "2"],
     "run, matrix": ["leader-follower", "--matrix", "--only", "replication=async", "--jobs", "2"],
 }
 

@@ -28,7 +28,7 @@ def read_pixel_row(page, y):
 
 
 def test_each_fault_is_drawn_on_its_nodes_and_every_anomaly_is_marked(watched, tmp_path):
-    options = f"{MAIN_JOB} --read follower --time-limit 10 --interval 1 --duration 1.5 --seed 2"
+    options = f"{MAIN_JOB} --read follower --time-limit 10 --interval 1 --fault-duration 1.5 --seed 2"
     subprocess.run([sys.executable, "-m", "splitbrain", "run", *options.split(), "--store", tmp_path], timeout=300)
     run = (tmp_path / "latest").resolve()
     truth = read_truth(run)

@@ -60,7 +60,7 @@ def run_store(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Ca
 
 
 POWER = (
-    *("--nemesis", "power", "--target", "all", "--time-limit", "6", "--interval", "2", "--duration", "0.5"),
+    *("--nemesis", "power", "--target", "all", "--time-limit", "6", "--interval", "2", "--fault-duration", "0.5"),
     *("--quiet-period", "4"),  # until the store elected and serves, whatever else goes on on this machine
 )
 
@@ -82,7 +82,7 @@ def test_with_fsync_a_loss_of_power_everywhere_loses_nothing(run_store: Any) -> 
 def test_the_store_keeps_its_promises_under_faults_of_all_families(run_store: Any) -> None:
     """As many kinds as fit into half a minute, of all but those that no store with fsync could survive."""
     kinds = ("bandwidth", "clog", "disk-hung", "latency", "packet-corrupt", "port", "stop")
-    timing = ("--time-limit", "30", "--interval", "0.2", "--duration", "0.5", "--target", "one", "--seed", "12")
+    timing = ("--time-limit", "30", "--interval", "0.2", "--fault-duration", "0.5", "--target", "one", "--seed", "12")
     code, result = run_store("--nemesis", ",".join(kinds), *timing)
     assert (code, result["outcome"]) == (0, "valid"), result
     assert_faults_are_proven(result)

@@ -125,7 +125,7 @@ def test_a_folder_is_judged_by_the_level_that_its_log_asks_for(log, code, check)
 
 def test_an_option_wins_over_the_folder_and_both_verdicts_are_shown(check):
     files = {"history.edn": STALE, "jepsen.log": ":consistency-models [:serializable]", "results.edn": "{:valid? true}"}
-    code, result = check(files, "--level", "strict-serializable")
+    code, result = check(files, "--check", "strict-serializable")
     assert code == 1
     assert result["notes"] == [
         "results.edn says valid; our verdict is violation.",
@@ -294,14 +294,14 @@ MISSED_PUT = as_edn([*operation(0, "put", '"a"', more=":key 1"), *operation(0, "
 @pytest.mark.parametrize(
     ("history", "options", "code"),
     [
-        (FAILED_SEND, "--level PL-1", 0),
-        (FAILED_SEND, "--level serializable", 254),
+        (FAILED_SEND, "--check PL-1", 0),
+        (FAILED_SEND, "--check serializable", 254),
         (FAILED_SEND, "--initial 0", 254),
         (MISSED_PUT, "--nil-reads unknown", 2),
-        (MISSED_PUT, "--level serializable", 254),
+        (MISSED_PUT, "--check serializable", 254),
         (SKEWED, "--nil-reads unknown", 254),
         (as_edn([*operation(0, "put", '"a"', more=':key "k"'), *operation(0, "delete", '"k"')]), "", 254),
-        (as_edn([*operation(0, "increment", "1"), *read(1, "1", more=FINAL)]), "--level serializable", 254),
+        (as_edn([*operation(0, "increment", "1"), *read(1, "1", more=FINAL)]), "--check serializable", 254),
     ],
     ids=range(8),
 )

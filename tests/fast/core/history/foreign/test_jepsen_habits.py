@@ -89,7 +89,7 @@ def test_keys_with_leftovers_need_an_unknown_start_and_a_checker_that_allows_it(
     assert "add --initial unknown" in text
     assert check(files, "--model", "register", "--initial", "unknown")[0] == 0
     assert check(files, "--model", "session", "--initial", "unknown")[0] == 254
-    assert check(files, "--model", "register", "--initial", "unknown", "--checkers", "causal")[0] == 254
+    assert check(files, "--model", "register", "--initial", "unknown", "--check", "causal")[0] == 254
 
 
 def test_without_support_the_violation_says_what_it_rests_on(check):

@@ -107,7 +107,7 @@ def test_a_configuration_overrides_its_plan_file_which_overrides_the_shared_plan
 
 def test_a_dry_night_lists_its_runs_and_hunts_and_starts_none(tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
     store = tmp_path / "store"
-    assert main(["nightly", str(ROOT / "examples" / "nightly-plans.toml"), "--dry", "--store", str(store)]) == 0
+    assert main(["nightly", str(ROOT / "examples" / "nightly-plans.toml"), "--dry-run", "--store", str(store)]) == 0
     first, _, hunt = capsys.readouterr().out.splitlines()
     assert first.startswith("1 run of 10 s: ")
     assert hunt.startswith("a hunt of 2 rounds: ")
@@ -126,5 +126,5 @@ def test_a_dry_night_lists_its_runs_and_hunts_and_starts_none(tmp_path: Path, ca
 def test_a_dry_night_refuses_mistakes(night: str, message: str, tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
     (tmp_path / "misspelt.toml").write_text("nodse = 3")
     (tmp_path / "night.toml").write_text(night)
-    assert main(["nightly", str(tmp_path / "night.toml"), "--dry"]) == 254
+    assert main(["nightly", str(tmp_path / "night.toml"), "--dry-run"]) == 254
     assert message in " ".join(capsys.readouterr().err.split())

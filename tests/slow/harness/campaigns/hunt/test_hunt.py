@@ -363,7 +363,7 @@ def test_a_hunt_gives_up_if_no_round_can_start(tmp_path):
 @pytest.mark.parametrize("outcome", ["untested", "inconclusive", "violation"])
 def test_rounds_that_prove_nothing_or_break_no_promise_are_neither_green_nor_red(outcome, tmp_path, monkeypatch):
     make_cases_here(monkeypatch, lambda _case, _store: CaseResult(outcome=outcome, facts=RoundFacts()))
-    assert main(["hunt", "--rounds", "3", "--store", str(tmp_path)]) == 2
+    assert main(["hunt", "--runs", "3", "--store", str(tmp_path)]) == 2
 
 
 def test_no_real_round_begins_that_would_not_end_within_the_time_limit(monkeypatch):

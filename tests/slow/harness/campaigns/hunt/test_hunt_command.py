@@ -9,9 +9,9 @@ from splitbrain import run_plan
 from splitbrain.archive.store import open_run
 from splitbrain.harness.cli import main
 
-SHORT = "--nodes 3 --round-time 0.8 --quiet-period 0.4 -c 3 --rate 80 --heartbeat-ms 20 --election-timeout-ms 100"
+SHORT = "--nodes 3 --run-time 0.8 --quiet-period 0.4 -c 3 --rate 80 --heartbeat-ms 20 --election-timeout-ms 100"
 BUGGY = f"hunt {SHORT} --wait-ms 300 --bug read-without-confirmation --nemesis partition"
-BUGGY += " --round-time 2 --seed 1 --rounds 8 --json"
+BUGGY += " --run-time 2 --seed 1 --runs 8 --json"
 
 
 def hunt(words, store, capsys):
@@ -40,7 +40,7 @@ def test_findings_are_grouped_and_kept_whatever_the_number_of_jobs(tmp_path, cap
 
 
 def test_a_finding_is_reduced_to_a_plan_that_run_takes(tmp_path, capsys):
-    words = f"hunt {SHORT} --bug increment-outside-log -w counter --seed 1 --rounds 20 --jobs 1 --json"
+    words = f"hunt {SHORT} --bug increment-outside-log -w counter --seed 1 --runs 20 --jobs 1 --json"
     code, report = hunt(words, tmp_path, capsys)
     finding = report["findings"][0]
     assert code == 1
@@ -51,7 +51,7 @@ def test_a_finding_is_reduced_to_a_plan_that_run_takes(tmp_path, capsys):
 
 def test_a_hunt_in_which_nothing_was_tested_does_not_pass(tmp_path, capsys):
     """All nodes are down from the beginning to the end."""
-    words = f"hunt {SHORT} --rounds 2 --json --store {tmp_path}"
+    words = f"hunt {SHORT} --runs 2 --json --store {tmp_path}"
     plan = tmp_path / "plan.toml"
     plan.write_text("[[faults]]\nkind = 'kill'\nat_s = 0.001\ntarget = 'all'\n")
     assert main([*words.split(), str(plan)]) == 2
@@ -61,7 +61,7 @@ def test_a_hunt_in_which_nothing_was_tested_does_not_pass(tmp_path, capsys):
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        ("--rounds 0", "--rounds"),
+        ("--runs 0", "--runs"),
         ("--time-limit soon", "such as 30, 500ms"),
         ("--executor ftp://x", "must be dask://HOST:PORT"),
         ("--shard 4/3", "must be K/N"),

@@ -17,7 +17,7 @@ from splitbrain.harness.cli import main
 pytestmark = pytest.mark.real_time
 
 HUNT = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())", "hunt"]
-HUNT += ["--nodes", "3", "--round-time", "0.3", "--nemesis", "kill", "--time-limit", "1h", "--jobs", "2"]
+HUNT += ["--nodes", "3", "--run-time", "0.3", "--nemesis", "kill", "--time-limit", "1h", "--jobs", "2"]
 TIMEOUT_S = 60
 
 

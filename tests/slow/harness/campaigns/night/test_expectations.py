@@ -85,6 +85,6 @@ def test_an_allowed_anomaly_does_not_hide_a_checker_that_fails(how, monkeypatch)
             raise RuntimeError("a mistake")
         return Verdict(checker="durability", answer="invalid", summary="Something is wrong.")
 
-    checkers = 'checkers = ["read-your-writes", "durability"]'
+    checkers = 'check = ["read-your-writes", "durability"]'
     monkeypatch.setattr(Durability, "check", check)
     assert run_night(WEAK, checkers) == 2

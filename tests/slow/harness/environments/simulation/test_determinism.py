@@ -23,7 +23,7 @@ from tests.support.torture import many
 
 PROGRAM = Path(gossip.__file__)
 COMMAND = "import sys; from splitbrain.harness.cli import main; sys.exit(main(sys.argv[1:]))"
-FAULTS = ("--nemesis", "partition,kill,pause,power", "--combine", "--interval", "1", "--duration", "1")
+FAULTS = ("--nemesis", "partition,kill,pause,power", "--combine", "--interval", "1", "--fault-duration", "1")
 
 
 REPETITIONS = 100 if os.environ.get("SPLITBRAIN_TORTURE") else 10

@@ -17,7 +17,7 @@ HARD = (  # in alphabetical order, as a repeated command has it
     "delay=heavy-tail,loss=0.02,names=subset,offset_ms=500,recovery_crashes=0.3,scheduler=random,"
     "survivors=subset,torn=sector"
 )
-FAST = ("--nodes", "3", "--time-limit", "4", "--interval", "1", "--duration", "1", "--quiet-period", "3")
+FAST = ("--nodes", "3", "--time-limit", "4", "--interval", "1", "--fault-duration", "1", "--quiet-period", "3")
 FAULTS = ("--nemesis", "partition,kill,power,pause,clock-skew", "--combine")
 
 
@@ -35,7 +35,14 @@ def run_command(tmp_path, capsys):
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_the_store_keeps_its_promises_in_a_hard_world(seed, run_command):
-    rare = ("--time-limit", "12", "--interval", "2", "--duration", "0.5")  # more often, and the cluster is mostly down
+    rare = (
+        "--time-limit",
+        "12",
+        "--interval",
+        "2",
+        "--fault-duration",
+        "0.5",
+    )  # more often, and the cluster is mostly down
     code, result = run_command("--world", HARD, *FAULTS, *rare, "--seed", str(seed))
     assert (code, result["outcome"]) == (0, "valid"), (result["repeat"], result["reason"])
     assert f"--world {HARD}" in result["repeat"]

@@ -73,7 +73,18 @@ def splitbrain(remote_env: dict[str, str], *words: str) -> subprocess.CompletedP
 
 
 def test_a_run_goes_through_ssh_to_the_engine_and_leaves_nothing(remote_env: dict[str, str], tmp_path: Path) -> None:
-    short = ("--nodes", "3", "--time-limit", "5", "--interval", "0.5", "--duration", "0.7", "--quiet-period", "1.5")
+    short = (
+        "--nodes",
+        "3",
+        "--time-limit",
+        "5",
+        "--interval",
+        "0.5",
+        "--fault-duration",
+        "0.7",
+        "--quiet-period",
+        "1.5",
+    )
     # The leader is spared: on a slow machine, elections would leave so short a run too few successes.
     faults = ("--nemesis", "partition,kill,pause", "--target", "follower-1", "--partition", "isolate")
     words = ("--on", "docker", *faults, *short, "--seed", "1", "--json")

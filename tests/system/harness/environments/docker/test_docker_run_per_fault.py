@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.docker, pytest.mark.loop]
 SPLITBRAIN: Final = (sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())")
 SHORT: Final = (
     *("--on", "docker", "--nodes", "3", "--disk", "loop", "--replication", "quorum", "--fsync", "always"),
-    *("--time-limit", "4", "--interval", "0.4", "--duration", "0.8", "--quiet-period", "1.5", "--seed", "1"),
+    *("--time-limit", "4", "--interval", "0.4", "--fault-duration", "0.8", "--quiet-period", "1.5", "--seed", "1"),
 )
 TARGETS: Final = dict.fromkeys(("corrupt", *CLIENT_KINDS), "all")
 """`corrupt` itself limits the damage to a minority, and clients hardly talk to a follower."""

@@ -136,7 +136,7 @@ def test_a_product_is_valid_and_stops_gracefully_in_the_layout_of_its_official_i
             plugins.load("systems", name), "recipe"
         )
     image = publish(layout.format(recipe=recipe.name))
-    faults = ["--nemesis", "stop", "--target", "follower-1", "--interval", "2", "--duration", "2"]
+    faults = ["--nemesis", "stop", "--target", "follower-1", "--interval", "2", "--fault-duration", "2"]
     store = tmp_path / "store"
     assert cli.main(["run", name, "--image", image, *faults, "--time-limit", "15", "--store", str(store)]) == 0
     history = gzip.decompress((store / "latest" / "history.jsonl.gz").read_bytes()).decode()

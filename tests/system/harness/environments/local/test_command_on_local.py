@@ -12,7 +12,7 @@ from splitbrain.harness.environments.local import environment
 from splitbrain.plan import read_plan
 from tests.support.fault_evidence import assert_faults_are_proven
 
-SHORT = ("--time-limit", "3", "--quiet-period", "0.3", "--interval", "0.5", "--duration", "0.5", "--nodes", "3")
+SHORT = ("--time-limit", "3", "--quiet-period", "0.3", "--interval", "0.5", "--fault-duration", "0.5", "--nodes", "3")
 SHAPE = ("--nemesis", "kill,pause", "--target", "follower-1", "--seed", "5", "--json")
 """The leader is spared: on a slow machine, elections would leave so short a run too few successes."""
 

@@ -197,7 +197,18 @@ def test_the_command_runs_a_test_over_ssh(
     machines: Machines, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     # There is time for a second kill: the first finds no follower if the cut before it has caused an election.
-    short = ["--time-limit", "8", "--quiet-period", "0.3", "--interval", "0.5", "--duration", "0.5", "--seed", "2"]
+    short = [
+        "--time-limit",
+        "8",
+        "--quiet-period",
+        "0.3",
+        "--interval",
+        "0.5",
+        "--fault-duration",
+        "0.5",
+        "--seed",
+        "2",
+    ]
     # The leader is spared: on a slow machine, elections would leave so short a run too few successes.
     faults = ["--nemesis", "kill,partition", "--target", "follower-1", "--partition", "isolate"]
     output = ["--json", "--store", str(tmp_path / "run s")]
@@ -216,7 +227,18 @@ def test_a_product_runs_on_machines_that_have_it_installed(
     for name in machines.names.values():
         for program in ("etcd", "etcdctl"):
             engine("cp", "--follow-link", str(shutil.which(program)), f"{name}:/usr/local/sbin/{program}")
-    short = ["--time-limit", "3", "--quiet-period", "0.3", "--interval", "0.5", "--duration", "0.5", "--seed", "2"]
+    short = [
+        "--time-limit",
+        "3",
+        "--quiet-period",
+        "0.3",
+        "--interval",
+        "0.5",
+        "--fault-duration",
+        "0.5",
+        "--seed",
+        "2",
+    ]
     faults = ["--nemesis", "kill", "--target", "follower-1", "--json", "--store", str(tmp_path)]
     code = main(["run", "etcd", "--on", "ssh", *machines.flags(), *short, *faults])
     result = json.loads(capsys.readouterr().out)
