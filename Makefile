@@ -111,7 +111,7 @@ docs: develop ## build the site into build/site; a broken link is an error
 reference: setup ## write the reference pages and schemas that come from the code
 	$(BIN)/python docs/reference/make.py
 	$(BIN)/python -m splitbrain.reports.ci.schema verdict > docs/reference/verdict.schema.json
-	$(BIN)/python -m splitbrain.reports.ci.schema story > docs/reference/story.schema.json
+	$(BIN)/python -m splitbrain.reports.ci.schema counterexample > docs/reference/counterexample.schema.json
 
 pictures: develop ## take the pictures of the README and the tutorial from real runs (ONLY=demo); needs Chromium
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/images/make.py "$(ONLY)"

@@ -11,7 +11,7 @@ from splitbrain.archive.evidence import NightGap
 from splitbrain.archive.record import Record
 from splitbrain.archive.triage import STATES, Triage, TriagedFinding, estimate_share
 from splitbrain.base.words import format_count
-from splitbrain.reports.story import Story
+from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.text import format_others, lower_first, sanitize
 from splitbrain.verdicts.verdict import FAILED
 
@@ -86,7 +86,7 @@ class NightSummary:
         night: Its date.
         triage: The findings of the store, up to this night.
         gaps: The evidence that it lacks. It has no default: a night is not clean until somebody has looked.
-        stories: The stories of the runs that show something new, by run.
+        counterexamples: The counterexamples of the runs that show something new, by run.
         store: The directory, as commands name it.
         url: Where the store is published; "" if nowhere.
         known: The file in which findings are marked as known.
@@ -95,7 +95,7 @@ class NightSummary:
     night: str
     triage: Triage
     gaps: Sequence[NightGap]
-    stories: Mapping[str, Story] = field(default_factory=dict)
+    counterexamples: Mapping[str, Counterexample] = field(default_factory=dict)
     store: str = "store"
     url: str = ""
     known: str = "known.toml"

@@ -10,8 +10,9 @@ The record covers:
 - simulated hunts and a small night, with every run that they keep;
 - the histories in ../shared/corpus and ../shared/cases.
 
-A run must write the same history, byte for byte, tell the same story, and call the same anomalies promised. Runs and
-checks must give the same outcome, the same answer of each checker, and the same anomalies. Sentences may change.
+A run must write the same history, byte for byte, tell the same counterexample, and call the same anomalies promised.
+Runs and checks must give the same outcome, the same answer of each checker, and the same anomalies. Sentences may
+change.
 """
 
 from __future__ import annotations
@@ -79,7 +80,7 @@ SENTENCES = {
     *("headline", "summary", "text", "conclusion", "phrase", "more"),
     *("reason", "remedy", "tried", "tested", "untested"),
 }
-"""The fields of story.json whose wording may change."""
+"""The fields of counterexample.json whose wording may change."""
 
 
 def list_commands() -> Iterator[str]:
@@ -123,7 +124,7 @@ def hash_history(run: Path) -> str | None:
 
 
 def drop_sentences(part: Any) -> Any:
-    """Return a part of story.json without the fields in `SENTENCES`, at any depth."""
+    """Return a part of counterexample.json without the fields in `SENTENCES`, at any depth."""
     if isinstance(part, dict):
         return {name: drop_sentences(value) for name, value in part.items() if name not in SENTENCES}
     if isinstance(part, list):
@@ -148,7 +149,7 @@ def observe_run(run: Path) -> dict[str, Any]:
     return {
         "history": hash_history(run),
         **observe_result(read_json(run / "verdict.json")),
-        "story": drop_sentences(read_json(run / "story.json")),
+        "counterexample": drop_sentences(read_json(run / "counterexample.json")),
         "promised": {finding["anomaly"]: finding.get("promised") for finding in findings},
     }
 

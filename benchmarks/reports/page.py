@@ -26,7 +26,7 @@ import numpy as np
 from splitbrain.harness.publishing.pages import write_history_page
 from splitbrain.history import History
 from splitbrain.history.reader import read_history
-from splitbrain.reports.story import StorySources, build_story
+from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.verdicts.fault_facts import find_facts
 from splitbrain.verdicts.result import Counts, FaultEvidence, Result
 from splitbrain.verdicts.verdict import Anomaly, Verdict
@@ -153,8 +153,8 @@ def write_page(folder: Path, count: int) -> tuple[Path, float]:
 
     page = folder / f"{count}.html"
     began_s = time.process_time()
-    story = build_story(result, StorySources(history))
-    write_history_page(page, [str(folder / "history.jsonl")], result, story, history)
+    counterexample = build_counterexample(result, CounterexampleSources(history))
+    write_history_page(page, [str(folder / "history.jsonl")], result, counterexample, history)
     return page, time.process_time() - began_s
 
 

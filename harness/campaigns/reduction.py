@@ -1,7 +1,7 @@
 """Repeats a finding, reduces it to the faults that it needs, and says what was tried.
 
     reduced = reduce_finding(run, plan, store)
-    reduced.story.tried     # "Needs a kill of the leader; 0 of 8 runs fail without it."
+    reduced.counterexample.tried     # "Needs a kill of the leader; 0 of 8 runs fail without it."
 
 A simulated run repeats exactly, so it also loses operations, clients and nodes (`harness/shrink/shrinker.py`). On a
 real cluster, only the faults and the length of the run are reduced (`harness/shrink/experiments.py`).
@@ -27,8 +27,8 @@ from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import Campaign, run_campaign
 from splitbrain.harness.campaigns.tally import RunTally
+from splitbrain.harness.publishing.counterexamples import build_run_counterexample, list_finished, read_result
 from splitbrain.harness.publishing.keep import begin_run, keep, write_reports
-from splitbrain.harness.publishing.stories import build_run_story, list_finished, read_result
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
@@ -50,8 +50,8 @@ from splitbrain.history.reader import read_history
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import read_plan
-from splitbrain.reports.story import Story
-from splitbrain.reports.story.stored import EXPERIMENTS_FILE, ExperimentResults, read_experiments
+from splitbrain.reports.counterexample import Counterexample
+from splitbrain.reports.counterexample.stored import EXPERIMENTS_FILE, ExperimentResults, read_experiments
 from splitbrain.verdicts.anomalies import list_anomalies
 from splitbrain.verdicts.result import Result
 
@@ -68,14 +68,15 @@ class ReducedFinding:
 
     Attributes:
         run: A failing run of the reduced plan; the finding itself if it did not repeat.
-        result, story: The result and the story of `run`. `story.tried` says what the experiments showed.
+        result, counterexample: The result and the counterexample of `run`. `counterexample.tried` says what the
+            experiments showed.
         shrunk: For a simulated run: the sizes before and after.
         is_interrupted: Whether Ctrl-C ended the experiments.
     """
 
     run: Run
     result: Result
-    story: Story
+    counterexample: Counterexample
     shrunk: ShrinkResult | None = None
     is_interrupted: bool = False
 
@@ -124,17 +125,19 @@ def reduce_finding(
         _, anomaly_name = min(wanted)  # all wanted anomalies have the same name
         reduced = shrink_simulated(test, store, time_limit_s, jobs, anomaly_name, report)
     except KeyboardInterrupt:
-        return ReducedFinding(run=run, result=result, story=build_run_story(run, result), is_interrupted=True)
+        return ReducedFinding(
+            run=run, result=result, counterexample=build_run_counterexample(run, result), is_interrupted=True
+        )
     except StoreError:
         raise
     except SplitbrainError as error:
         return _annotate(run, ExperimentResults(sentences=(f"It was not reduced. {error}",)))
     with suppress(StoreError):  # the finding may be in somebody else's folder
-        _annotate(run, ExperimentResults(sentences=reduced.story.tried))
+        _annotate(run, ExperimentResults(sentences=reduced.counterexample.tried))
     if recovery := read_experiments(run).recovery:  # it explains the limit in the reduced plan
         tried = msgspec.structs.replace(read_experiments(reduced.run), recovery=recovery)
         reduced.run.write(EXPERIMENTS_FILE, msgspec.json.encode(tried))
-        return replace(reduced, story=write_reports(reduced.run, reduced.result))
+        return replace(reduced, counterexample=write_reports(reduced.run, reduced.result))
     return reduced
 
 
@@ -152,7 +155,7 @@ def _read_exact_plan(run: Run, plan: Plan) -> Plan:
 
 
 def _build_tried(sentences: tuple[str, ...], faults: Sequence[str]) -> ExperimentResults:
-    """Record the ids of the remaining `faults` for the story, unless they are too many to have been tried singly."""
+    """Record the ids of the remaining `faults` for the counterexample, unless they are too many to have been tried singly."""
     if len(faults) > SINGLES_MAX:
         return ExperimentResults(sentences=sentences, faults=None)
     return ExperimentResults(sentences=sentences, faults=tuple(faults))
@@ -163,7 +166,7 @@ def _annotate(run: Run, tried: ExperimentResults) -> ReducedFinding:
     tried = msgspec.structs.replace(read_experiments(run), sentences=tried.sentences, faults=tried.faults)
     run.write(EXPERIMENTS_FILE, msgspec.json.encode(tried))
     result = read_result(run)
-    return ReducedFinding(run=run, result=result, story=write_reports(run, result))
+    return ReducedFinding(run=run, result=result, counterexample=write_reports(run, result))
 
 
 # ── on a real cluster ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -250,10 +253,10 @@ class _TrialCampaign(Campaign):
 def _find_witness_s(run: Run, wanted: WantedAnomalies) -> tuple[float, float]:
     """Return when the witness began and ended. An anomaly without operations, such as a crash, spans the whole run."""
     result = run.result()
-    story = build_run_story(run, result)
-    if story.operations and wanted == choose_anomalies(result):
-        # The story has searched for the shortest example.
-        times_ns = [op.start_ns for op in story.operations] + [op.stop_ns for op in story.operations]
+    counterexample = build_run_counterexample(run, result)
+    if counterexample.operations and wanted == choose_anomalies(result):
+        # The counterexample has searched for the shortest example.
+        times_ns = [op.start_ns for op in counterexample.operations] + [op.stop_ns for op in counterexample.operations]
     else:
         anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
         anomaly = next(anomaly for anomaly in anomalies if (anomaly.guarantee, anomaly.name) in wanted)
@@ -394,12 +397,12 @@ def shrink_simulated(
     facts = {**shrunk.to_facts(remaining), "run": str(run.path)}
     sentences = _run_controls(small, wanted, budget_s)
     tried = _build_tried(sentences, [fault.fault for fault in small.result.faults])
-    run.write("story.txt", list_finished(small, remaining).encode())
+    run.write("counterexample.txt", list_finished(small, remaining).encode())
     run.write(f"{name_test(remaining)}.py", render_test(small.plan, remaining).encode())
     run.write("shrunk.json", msgspec.json.format(msgspec.json.encode(facts), indent=1))  # the page shows it
     run.write(EXPERIMENTS_FILE, msgspec.json.encode(tried))
     kept = keep(small, store, index=False)
-    return ReducedFinding(run=kept.run, result=kept.result, story=kept.story, shrunk=shrunk)
+    return ReducedFinding(run=kept.run, result=kept.result, counterexample=kept.counterexample, shrunk=shrunk)
 
 
 def _run_controls(small: FinishedRun, wanted: WantedAnomalies, budget_s: float) -> tuple[str, ...]:

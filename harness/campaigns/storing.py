@@ -23,8 +23,8 @@ from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.harness.campaigns.cases import Case, CaseResult
 from splitbrain.harness.judging.results import build_failed_result
 from splitbrain.harness.publishing import records
+from splitbrain.harness.publishing.counterexamples import build_counterexample_without_history
 from splitbrain.harness.publishing.keep import write_result
-from splitbrain.harness.publishing.stories import build_story_without_history
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import FAILED
@@ -33,7 +33,7 @@ RUN_ID: Final = re.compile(r"\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)
 PATH_PART: Final = re.compile(r"(?!\.)[^/\\\x00-\x1f]{1,200}")
 """One part of a path. It is not hidden, so it is neither `..` nor one of our temporary files."""
 DEPTH_MAX: Final = 8
-WRITTEN_FIRST: Final = ("verdict.json", "log.jsonl", "story.json", "history.jsonl.gz")
+WRITTEN_FIRST: Final = ("verdict.json", "log.jsonl", "counterexample.json", "history.jsonl.gz")
 """The files that matter most, in case the disk fills up."""
 CLIENT_FILES: Final = (FORMAT_FILE, "plan.json", "record.jsonl")
 """Files that only the client writes."""
@@ -55,7 +55,7 @@ def store_run(store: Path, case: Case[Any], result: CaseResult[Any]) -> Run:
         raise StoreError(f"Found a violation, but cannot store it: {repeat_command(plan)}. {error}") from error
     if not run.first_log_entry():  # the index takes the run's time from there
         run.log("run")
-    if result.outcome in FAILED and records.read_story(run) is None:
+    if result.outcome in FAILED and records.read_counterexample(run) is None:
         failure = build_failed_result(plan, result.outcome, result.reason, repeat_command(plan))
         write_result(run, msgspec.structs.replace(failure, headline="The run did not reach a verdict."))
     return run
@@ -72,8 +72,10 @@ def index_run(run: Run, case: Case[Any], night: str) -> tuple[Record | None, boo
     except UsageError as error:
         sys.stderr.write(f"The run was not added to the index. {error}\n")
         return None, False
-    story = records.read_story(run) or build_story_without_history(result)  # the disk may have been full
-    record = records.make_record(run, case.plan, result, story, night=night)
+    counterexample = records.read_counterexample(run) or build_counterexample_without_history(
+        result
+    )  # the disk may have been full
+    record = records.make_record(run, case.plan, result, counterexample, night=night)
     return record, records.add_to_index(run, [case.complete_record(record)])
 
 

@@ -18,8 +18,8 @@ from splitbrain.harness.cli import convert
 from splitbrain.harness.cli.check_result import (
     CheckResult,
     validate_page,
-    with_story,
-    with_story_of_excerpt,
+    with_counterexample,
+    with_counterexample_of_excerpt,
     without_history,
 )
 from splitbrain.harness.cli.result_output import print_result
@@ -160,7 +160,9 @@ def main(argv: Sequence[str]) -> int:
             raise
         checked = without_history(build_unjudged_result(args.path.name, str(error)))
     system_files.warn_unless_loaded(str(checked.result.plan.get("system", "")))
-    print_result(checked.run, checked.result, checked.story, as_json=args.json, details=args.format == "details")
+    print_result(
+        checked.run, checked.result, checked.counterexample, as_json=args.json, details=args.format == "details"
+    )
     if args.html is not None and not args.json:
         sys.stdout.write(f" page    {args.html}\n")
     return checked.result.exit_code
@@ -242,9 +244,9 @@ def _check(options: CheckOptions, progress: Progress) -> CheckResult:
             from splitbrain.harness.judging.long_history import judge_long_file  # it loads what processes need
 
             broken_keys, result = judge_long_file(options, budget)
-            return with_story_of_excerpt(broken_keys, result, budget, progress)
+            return with_counterexample_of_excerpt(broken_keys, result, budget, progress)
         history, result = judge_file(options, budget)
-        return with_story(history, result, budget, progress)
+        return with_counterexample(history, result, budget, progress)
     except RecursionError as error:
         raise HistoryError(f"{path}: a value in it is nested too deeply; at most 900 levels are allowed.") from error
 

@@ -8,7 +8,7 @@ from splitbrain.base.errors import HistoryError, UsageError
 from splitbrain.checkers.core.compose import check_all
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import build_unknown_verdict
-from splitbrain.harness.cli.check_result import CheckResult, with_story
+from splitbrain.harness.cli.check_result import CheckResult, with_counterexample
 from splitbrain.harness.cli.fresh_pages import make_directory
 from splitbrain.harness.health.statistics import Statistics
 from splitbrain.harness.judging.loading import load_history
@@ -31,7 +31,7 @@ def check_file(file: Path) -> CheckResult:
             unchecked = build_unknown_verdict(CheckerInfo("consistency", role="measure"), str(error))
             verdicts = [unchecked, *check_all(history, [Statistics()], budget)]
             result = sum_up_history(history, verdicts, assess_faults(history), title=file.name, why_untested="")
-        return with_story(history, result, budget, progress)
+        return with_counterexample(history, result, budget, progress)
 
 
 def write_temporary_page(file: Path, checked: CheckResult) -> Path:

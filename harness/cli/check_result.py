@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Final
 from splitbrain.archive.store import Run, reject_planted_link
 from splitbrain.base.errors import UsageError
 from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.publishing import stories
+from splitbrain.harness.publishing import counterexamples
 from splitbrain.history import History
 from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Budget
     from splitbrain.interfaces.protocols import Progress
-    from splitbrain.reports.story import Story
+    from splitbrain.reports.counterexample import Counterexample
 
 
 REPORTS_END: Final = 1.6
@@ -28,14 +28,14 @@ class CheckResult:
     """The result of a check.
 
     Attributes:
-        result, story: The verdict, and what happened.
+        result, counterexample: The verdict, and what happened.
         run: The run directory, if it was judged as a whole.
         history: None if it is not in memory, or is in the run directory.
         warning: A sentence for the user if a stored result stands, or this check shows less; otherwise "".
     """
 
     result: Result
-    story: Story
+    counterexample: Counterexample
     run: Run | None = None
     history: History | None = None
     warning: str = ""
@@ -45,11 +45,11 @@ class CheckResult:
         from splitbrain.harness.publishing import pages
 
         if self.run is not None:
-            _, html = stories.render_run(self.run, self.result)
+            _, html = counterexamples.render_run(self.run, self.result)
             pages.save_page(page, html)
         else:
             arguments = [str(options.path), *options.meaning_arguments()]
-            pages.write_history_page(page, arguments, self.result, self.story, self.history)
+            pages.write_history_page(page, arguments, self.result, self.counterexample, self.history)
 
 
 def validate_page(page: Path, history: Path) -> None:
@@ -65,20 +65,22 @@ def validate_page(page: Path, history: Path) -> None:
         raise UsageError(f"{page}: the page cannot be written, since there is no folder {page.parent}.")
 
 
-def with_story(history: History, result: Result, budget: Budget, progress: Progress) -> CheckResult:
-    """Add the story to the result of a history, in the time that the budget leaves for reports."""
+def with_counterexample(history: History, result: Result, budget: Budget, progress: Progress) -> CheckResult:
+    """Add the counterexample to the result of a history, in the time that the budget leaves for reports."""
     progress("looking for the simplest example")
-    story = stories.build_story_within(budget.limit_s(REPORTS_END), result, history)
-    return CheckResult(result=result, story=story, history=history)
+    counterexample = counterexamples.build_counterexample_within(budget.limit_s(REPORTS_END), result, history)
+    return CheckResult(result=result, counterexample=counterexample, history=history)
 
 
-def with_story_of_excerpt(excerpt: History | None, result: Result, budget: Budget, progress: Progress) -> CheckResult:
-    """Like `with_story`, if only the operations on the broken keys are in memory. The page gets no timeline."""
+def with_counterexample_of_excerpt(
+    excerpt: History | None, result: Result, budget: Budget, progress: Progress
+) -> CheckResult:
+    """Like `with_counterexample`, if only the operations on the broken keys are in memory. The page gets no timeline."""
     if excerpt is None:
         return without_history(result)
-    return replace(with_story(excerpt, result, budget, progress), history=None)
+    return replace(with_counterexample(excerpt, result, budget, progress), history=None)
 
 
 def without_history(result: Result) -> CheckResult:
-    """Add a story that is built from the verdicts alone."""
-    return CheckResult(result=result, story=stories.build_story_without_history(result))
+    """Add a counterexample that is built from the verdicts alone."""
+    return CheckResult(result=result, counterexample=counterexamples.build_counterexample_without_history(result))

@@ -13,7 +13,12 @@ from typing import TYPE_CHECKING, Final
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import BudgetError, HistoryError, UsageError
 from splitbrain.checkers.core.protocol import Budget, Checker
-from splitbrain.harness.cli.check_result import REPORTS_END, CheckResult, with_story, with_story_of_excerpt
+from splitbrain.harness.cli.check_result import (
+    REPORTS_END,
+    CheckResult,
+    with_counterexample,
+    with_counterexample_of_excerpt,
+)
 from splitbrain.harness.judging.choosing import apply_process_options, warn_of_idle_pool
 from splitbrain.harness.judging.loading import load_history, read_within
 from splitbrain.harness.judging.long_history import judge_long_file
@@ -21,7 +26,7 @@ from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.judging.outcome import REFUTED
 from splitbrain.harness.judging.run_facts import read_failure, read_run_facts
 from splitbrain.harness.judging.whole_history import judge_by_options
-from splitbrain.harness.publishing import keep, records, stories
+from splitbrain.harness.publishing import counterexamples, keep, records
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import Test, find_system, resolve_stored
 from splitbrain.verdicts.fault_facts import require_facts
@@ -62,7 +67,7 @@ def _check_by_options(run: Run, options: CheckOptions, progress: Progress) -> Ch
     plan = run.plan()
     facts = read_run_facts(run, plan, find_system(plan.system), history, read_failure(run))
     history, result = judge_by_options(history, options, budget, facts)
-    return with_story(history, result, budget, progress)
+    return with_counterexample(history, result, budget, progress)
 
 
 def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
@@ -82,9 +87,9 @@ def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> Ch
     if stored is not None and not _may_replace(stored, result, budget):
         return _keep_stored(run, stored, _LESS_CONCLUSIVE)
     progress("writing the reports")
-    result, story = keep.write_result(run, result, budget.limit_s(REPORTS_END))
-    records.update_record(run, plan, result, story)
-    return CheckResult(result=result, story=story, run=run)
+    result, counterexample = keep.write_result(run, result, budget.limit_s(REPORTS_END))
+    records.update_record(run, plan, result, counterexample)
+    return CheckResult(result=result, counterexample=counterexample, run=run)
 
 
 def _check_long_run_as_planned(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
@@ -103,7 +108,7 @@ def _check_long_run(run: Run, checkers: Sequence[Checker], options: CheckOptions
     """Judge a run whose history does not fit into --memory. That shows less than the run did, so nothing is written."""
     budget = options.new_budget(progress)
     broken_keys, result = judge_long_file(options, budget, checkers, is_run=True, failure=read_failure(run))
-    return with_story_of_excerpt(broken_keys, result, budget, progress)
+    return with_counterexample_of_excerpt(broken_keys, result, budget, progress)
 
 
 def _with_process_options(test: Test, options: CheckOptions) -> Test:
@@ -115,7 +120,7 @@ def _with_process_options(test: Test, options: CheckOptions) -> Test:
 
 def _read_result(run: Run) -> Result | None:
     try:
-        return stories.read_result(run)
+        return counterexamples.read_result(run)
     except UsageError:
         return None
 
@@ -136,5 +141,5 @@ def _may_replace(stored: Result, result: Result, budget: Budget) -> bool:
 
 
 def _keep_stored(run: Run, stored: Result, warning: str) -> CheckResult:
-    story = records.read_story(run) or stories.build_story_without_history(stored)
-    return CheckResult(result=stored, story=story, run=run, warning=warning)
+    counterexample = records.read_counterexample(run) or counterexamples.build_counterexample_without_history(stored)
+    return CheckResult(result=stored, counterexample=counterexample, run=run, warning=warning)

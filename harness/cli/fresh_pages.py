@@ -19,7 +19,7 @@ from splitbrain.archive.triage import triage
 from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.base.output import warn
 from splitbrain.harness.cli.stored_runs import read_hunt
-from splitbrain.harness.publishing import overview, records, stories
+from splitbrain.harness.publishing import counterexamples, overview, records
 from splitbrain.verdicts.hunt import HuntReport
 
 LINKED_RUNS_MAX: Final = 20
@@ -37,7 +37,7 @@ def write_run(run: Run, target: Path) -> Path:
     Raises:
         UsageError: The run is damaged.
     """
-    _, page = stories.render_run(run, stories.read_result(run))
+    _, page = counterexamples.render_run(run, counterexamples.read_result(run))
     return _write(target, run.report_path.name, page)
 
 
@@ -50,8 +50,10 @@ def write_hunt(hunt: HuntReport, target: Path) -> Path:
     runs |= {problem.run for problem in hunt.problems if problem.run}
     for run in runs:
         _write_linked(page.parent, str(Path(run).relative_to(page.parent)), target)
-    story_by_run = {run: story for run in runs if (story := records.read_story(Run(Path(run))))}
-    return _write(target, page.name, render_hunt(hunt, story_by_run))
+    counterexample_by_run = {
+        run: counterexample for run in runs if (counterexample := records.read_counterexample(Run(Path(run))))
+    }
+    return _write(target, page.name, render_hunt(hunt, counterexample_by_run))
 
 
 def write_store(store: Path, known: Path | None, target: Path) -> Path:

@@ -22,7 +22,7 @@ from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.publishing.progress import StatusLine
-from splitbrain.harness.publishing.records import read_story
+from splitbrain.harness.publishing.records import read_counterexample
 from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, select
 from splitbrain.interfaces import arguments
@@ -134,7 +134,7 @@ def _parse_plan(
 
 
 def _print_round(ended: FinishedRound, *, as_json: bool, keeps_going: bool) -> None:
-    """Print a line for each real round, but only for those simulated ones that matter. A finding gets its story."""
+    """Print a line for each real round, but only for those simulated ones that matter. A finding gets its counterexample."""
     out: TextIO = sys.stderr if as_json else sys.stdout
     case = ended.round
     has_failed = ended.outcome in FAILED
@@ -146,7 +146,7 @@ def _print_round(ended: FinishedRound, *, as_json: bool, keeps_going: bool) -> N
     if ended.findings:
         shutdown.exit_code = 1
         if not as_json:
-            _print_story(Run(Path(ended.findings[0].run)))
+            _print_counterexample(Run(Path(ended.findings[0].run)))
         if keeps_going:  # the summary, which names it, may be hours away
             out.write(f"It is kept in {escape_line(ended.findings[0].run)}\n")
     out.flush()
@@ -158,10 +158,10 @@ def _write_line(out: TextIO, lead: str, text: str) -> None:
     out.write("".join(f"{line}\n" for line in lines))
 
 
-def _print_story(run: Run) -> None:
-    if (story := read_story(run)) is not None:
+def _print_counterexample(run: Run) -> None:
+    if (counterexample := read_counterexample(run)) is not None:
         sys.stdout.write("\n")
-        print_verdict(run.result(), story, run, with_commands=False)
+        print_verdict(run.result(), counterexample, run, with_commands=False)
         sys.stdout.write("\n")
 
 
@@ -203,11 +203,11 @@ def _reduce_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespac
                     finding,
                     plan=str(reduced.plan_path),
                     reduced=str(reduced.run.path) if is_other_run else "",
-                    story_headline=reduced.story.headline,
-                    tried=reduced.story.tried,
+                    counterexample_headline=reduced.counterexample.headline,
+                    tried=reduced.counterexample.tried,
                 )
         if is_other_run and not args.json:
-            _print_story(reduced.run)
+            _print_counterexample(reduced.run)
         if reduced.is_interrupted:
             result.is_interrupted = True
             break

@@ -11,11 +11,13 @@ from splitbrain.interfaces.arguments import print_json
 from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
-    from splitbrain.reports.story import Story
+    from splitbrain.reports.counterexample import Counterexample
 
 
-def print_result(run: Run | None, result: Result, story: Story, *, as_json: bool, details: bool = False) -> None:
-    """Print the verdict with its story, or everything as JSON.
+def print_result(
+    run: Run | None, result: Result, counterexample: Counterexample, *, as_json: bool, details: bool = False
+) -> None:
+    """Print the verdict with its counterexample, or everything as JSON.
 
     Args:
         run: None for a history file.
@@ -24,9 +26,9 @@ def print_result(run: Run | None, result: Result, story: Story, *, as_json: bool
     if as_json:
         data = msgspec.json.decode(result.to_json())
         data["run"] = str(run.path) if run else None
-        data["story"] = msgspec.to_builtins(story)
+        data["counterexample"] = msgspec.to_builtins(counterexample)
         print_json(data)
         return
     from splitbrain.reports.terminal.report import print_verdict
 
-    print_verdict(result, story, run, details=details)
+    print_verdict(result, counterexample, run, details=details)

@@ -137,7 +137,7 @@ def _run_once(test: Test, store: Path, args: argparse.Namespace) -> int:
     from splitbrain.harness.publishing import overview
 
     kept = _run_and_keep(test, store, quiet=args.json)
-    print_result(kept.run, kept.result, kept.story, as_json=args.json)
+    print_result(kept.run, kept.result, kept.counterexample, as_json=args.json)
     if args.keep:
         overview.prune(store, args.keep, find_marks(args.plan), [kept.run])
     overview.refresh(store)

@@ -19,19 +19,19 @@ from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.runs.index import write_index
 from splitbrain.harness.cli.runs.listing import print_runs
 from splitbrain.harness.cli.stored_runs import find_latest, find_run, read_hunt
-from splitbrain.harness.publishing import keep, overview, stories
+from splitbrain.harness.publishing import counterexamples, keep, overview
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
 
 if TYPE_CHECKING:
-    from splitbrain.reports.story import Story
+    from splitbrain.reports.counterexample import Counterexample
     from splitbrain.reports.viewer.app import Viewer
     from splitbrain.reports.viewer.loaded import LoadedRun
     from splitbrain.verdicts.hunt import HuntReport
     from splitbrain.verdicts.result import Result
 
 FORMATS: Final = ("terminal", "details", "markdown", "junit", "json", "files")
-DESCRIPTION: Final = """Show a stored run. In a terminal, this opens a viewer with the story, the
+DESCRIPTION: Final = """Show a stored run. In a terminal, this opens a viewer with the counterexample, the
 operations, the timeline and the logs; ? lists its keys, and q ends it. Without
 a terminal, it prints the verdict."""
 EXAMPLES: Final = """examples:
@@ -123,7 +123,7 @@ def _show_history(file: Path, form: str | None, *, web: bool) -> int:
         _open_in_browser(page)
         sys.stdout.write(f"{page}\n")
     elif form or not _has_terminal():
-        _print_in_format(None, checked.result, checked.story, form or "terminal")
+        _print_in_format(None, checked.result, checked.counterexample, form or "terminal")
     else:
         return _run_viewer(make_history_viewer(file, checked))
     return 0
@@ -161,26 +161,26 @@ def _show_store(store: Path, form: str | None, known: Path | None, *, web: bool)
 
 def _print_run(path: Path, form: str) -> None:
     run = open_run(path)
-    result = stories.read_result(run)
+    result = counterexamples.read_result(run)
     system_files.warn_unless_loaded(str(result.plan.get("system", "")))
     if form == "files":
         keep.write_reports(run, result)
         sys.stdout.write(f"{run.report_path}\n{run.path / 'junit.xml'}\n")
         return
-    _print_in_format(run, result, stories.build_run_story(run, result), form)
+    _print_in_format(run, result, counterexamples.build_run_counterexample(run, result), form)
 
 
-def _print_in_format(run: Run | None, result: Result, story: Story, form: str) -> None:
+def _print_in_format(run: Run | None, result: Result, counterexample: Counterexample, form: str) -> None:
     if form == "markdown":
         from splitbrain.reports.ci.markdown import render_markdown
 
-        sys.stdout.write(render_markdown(result, story))
+        sys.stdout.write(render_markdown(result, counterexample))
     elif form == "junit":
         from splitbrain.reports.ci.junit import render_junit
 
-        sys.stdout.write(render_junit(result, story).decode())
+        sys.stdout.write(render_junit(result, counterexample).decode())
     else:
-        print_result(run, result, story, as_json=form == "json", details=form == "details")
+        print_result(run, result, counterexample, as_json=form == "json", details=form == "details")
 
 
 # ── in the browser ───────────────────────────────────────────────────────────────────────────────────────────────────
@@ -248,20 +248,20 @@ def make_history_viewer(file: Path, checked: CheckResult) -> Viewer:
         _open_in_browser(page)
         return page
 
-    loaded = LoadedRun(checked.result, checked.story, checked.history, logs=[])
+    loaded = LoadedRun(checked.result, checked.counterexample, checked.history, logs=[])
     return Viewer(RunScreen(file, Commands(load=lambda _file: loaded, open_page=open_history_page)))
 
 
 def load_run(path: Path) -> LoadedRun:
     """Read a run directory for the viewer. Of a very long log, only the lines around the finding are read."""
-    from splitbrain.reports.story import build_story
+    from splitbrain.reports.counterexample import build_counterexample
     from splitbrain.reports.viewer.loaded import LoadedRun
 
     run = open_run(path)
-    result = stories.read_result(run)
-    stored = stories.load_stored(run, result)
-    story = build_story(result, stored.sources)
-    decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None)
+    result = counterexamples.read_result(run)
+    stored = counterexamples.load_stored(run, result)
+    counterexample = build_counterexample(result, stored.sources)
+    decisive_ns = next((moment.time_ns for moment in counterexample.moments if moment.decisive), None)
     return LoadedRun(
-        result, story, stored.sources.history, stored.read_log_lines(decisive_ns or 0), stored.history_error
+        result, counterexample, stored.sources.history, stored.read_log_lines(decisive_ns or 0), stored.history_error
     )

@@ -33,7 +33,7 @@ from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Option
 from splitbrain.plan.plan import Fields, is_generated, merge_fields, read_fields
 
-STORY_LINES_MAX: Final = 60
+COUNTEREXAMPLE_LINES_MAX: Final = 60
 
 
 def build_parser() -> Parser:
@@ -87,7 +87,7 @@ def main(argv: Sequence[str]) -> int:
             run, plan, store, time_limit_s=args.time_limit, jobs=args.jobs, anomaly=args.anomaly, report=report
         )
     if reduced.shrunk is None:
-        print_result(reduced.run, reduced.result, reduced.story, as_json=args.json)
+        print_result(reduced.run, reduced.result, reduced.counterexample, as_json=args.json)
     elif args.json:
         arguments.print_json(msgspec.json.decode(reduced.run.read_optional("shrunk.json")))
     else:
@@ -120,14 +120,14 @@ def _print_listing(reduced: ReducedFinding, shrunk: ShrinkResult) -> None:
         minimal = f"All of them are needed to make the run fail ({shrunk.seeds} seeds tried)."
     else:
         minimal = "The time was up, so some of them may not be needed."
-    story = reduced.run.read_optional("story.txt").decode()
-    line_count = story.count("\n")
-    if line_count > STORY_LINES_MAX:
-        story = f"The story has {line_count} lines: {path / 'story.txt'}\n"
-    tried = "".join(f"{sentence}\n" for sentence in reduced.story.tried)
+    counterexample = reduced.run.read_optional("counterexample.txt").decode()
+    line_count = counterexample.count("\n")
+    if line_count > COUNTEREXAMPLE_LINES_MAX:
+        counterexample = f"The counterexample has {line_count} lines: {path / 'counterexample.txt'}\n"
+    tried = "".join(f"{sentence}\n" for sentence in reduced.counterexample.tried)
     sys.stdout.write(
         f"Reduced from {shrunk.before.describe()} to {shrunk.after.describe()}. {minimal}\n"
-        f"({shrunk.runs} runs, {shrunk.seconds:.1f} processor seconds)\n\n{story}\n{tried}\n"
+        f"({shrunk.runs} runs, {shrunk.seconds:.1f} processor seconds)\n\n{counterexample}\n{tried}\n"
         f"  run     {path}\n  test    {next(path.glob('test_no_*.py'))}\n"
         f"  replay  splitbrain replay {path}\n"
     )

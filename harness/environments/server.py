@@ -401,7 +401,7 @@ def find_daemon(old_session: int | None) -> int | None:
 def keep(command: ServerCommand, started: Callable[[], object]) -> int:
     """Start the command, call `started`, and return its exit status when none of its processes is left."""
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    # A story takes the times in a log for UTC unless they name their zone.
+    # A counterexample takes the times in a log for UTC unless they name their zone.
     environment = {**os.environ, "TZ": "UTC", **command.environment}
     environment["PATH"] = extend_path(environment.get("PATH", os.defpath), command.search_path)
     try:

@@ -22,7 +22,11 @@ from splitbrain.archive.store import Run, create_run
 from splitbrain.base.deadline import TimeIsUp, deadline_after
 from splitbrain.base.errors import StoreError
 from splitbrain.harness.publishing import records
-from splitbrain.harness.publishing.stories import build_run_story, build_story_without_history, render_run
+from splitbrain.harness.publishing.counterexamples import (
+    build_counterexample_without_history,
+    build_run_counterexample,
+    render_run,
+)
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.verdicts.result import Result
 
@@ -30,7 +34,7 @@ if TYPE_CHECKING:
     from splitbrain.archive.record import Record
     from splitbrain.harness.runs.finished import FinishedRun
     from splitbrain.harness.runs.resolve import Test
-    from splitbrain.reports.story import Story
+    from splitbrain.reports.counterexample import Counterexample
 
 
 @dataclass(frozen=True)
@@ -40,7 +44,7 @@ class KeptRun:
     Attributes:
         run: Its directory.
         result: What `verdict.json` holds: the result without certificates.
-        story: The explanation of the result.
+        counterexample: The explanation of the result.
         record: Its entry in the store's index.
         failure: If the run would pass but its reports could not be written, a sentence that says so; else "". Commands
             then exit with 255, because CI must not pass without its reports.
@@ -48,7 +52,7 @@ class KeptRun:
 
     run: Run
     result: Result
-    story: Story
+    counterexample: Counterexample
     record: Record
     failure: str = ""
 
@@ -87,17 +91,17 @@ def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = T
         _write_for_shrinking(run, finished)
     except StoreError as error:
         sys.stderr.write(f"A part of the run was not stored. {error}\n")
-    result, story = write_result(run, finished.result)
+    result, counterexample = write_result(run, finished.result)
     run.log("end")
     run.pack_history()
-    record = records.make_record(run, finished.plan, result, story, night=night)
+    record = records.make_record(run, finished.plan, result, counterexample, night=night)
     if index:
         records.add_to_index(run, [record])
     failure = ""
     if result.exit_code == 0 and not run.report_path.is_file():
         path = run.destination or run.path
         failure = f"The run is valid, but its reports are missing. To write them: splitbrain check {path}"
-    return KeptRun(run=run, result=result, story=story, record=record, failure=failure)
+    return KeptRun(run=run, result=result, counterexample=counterexample, record=record, failure=failure)
 
 
 def _write_verdict_first(run: Run, result: Result) -> None:
@@ -150,26 +154,26 @@ def without_certificates(result: Result) -> Result:
     return msgspec.structs.replace(result, verdicts=verdicts)
 
 
-def write_result(run: Run, result: Result, limit_s: float | None = None) -> tuple[Result, Story]:
+def write_result(run: Run, result: Result, limit_s: float | None = None) -> tuple[Result, Counterexample]:
     """Write the verdict, certificates and reports of `result` to the directory of `run`.
 
     If they cannot be written, or the reports take longer than `limit_s`, standard error says so, and the run keeps its
     verdict.
 
     Returns:
-        The result without certificates, and its story. If time ran out, the story has no example.
+        The result without certificates, and its counterexample. If time ran out, the counterexample has no example.
     """
     stored_result = without_certificates(result)
     try:
-        story = _write_files(run, result, stored_result, limit_s)
+        counterexample = _write_files(run, result, stored_result, limit_s)
     except TimeIsUp:
         sys.stderr.write(f"No time was left to write the reports; splitbrain show {run.path} --format files does it.\n")
-        story = build_story_without_history(stored_result)
-    return stored_result, story
+        counterexample = build_counterexample_without_history(stored_result)
+    return stored_result, counterexample
 
 
-def _write_files(run: Run, result: Result, stored_result: Result, limit_s: float | None) -> Story:
-    """Write the verdict, certificates and reports, and return the story. After a write error, only build the story."""
+def _write_files(run: Run, result: Result, stored_result: Result, limit_s: float | None) -> Counterexample:
+    """Write the verdict, certificates and reports, and return the counterexample. After a write error, only build the counterexample."""
     try:
         verdict_json = stored_result.to_json()
         if run.read_optional("verdict.json") != verdict_json:
@@ -182,15 +186,15 @@ def _write_files(run: Run, result: Result, stored_result: Result, limit_s: float
     except StoreError as error:
         sys.stderr.write(f"Not all of the result was stored. {error}\n")
         with deadline_after(limit_s):
-            return build_run_story(run, stored_result)
+            return build_run_counterexample(run, stored_result)
 
 
-def write_reports(run: Run, result: Result) -> Story:
-    """Write story.json, report.html and junit.xml; returns the story."""
+def write_reports(run: Run, result: Result) -> Counterexample:
+    """Write counterexample.json, report.html and junit.xml; returns the counterexample."""
     from splitbrain.reports.ci.junit import render_junit
 
-    story, page = render_run(run, result)
-    run.write("story.json", story.to_json())
-    run.write("junit.xml", render_junit(result, story))
+    counterexample, page = render_run(run, result)
+    run.write("counterexample.json", counterexample.to_json())
+    run.write("junit.xml", render_junit(result, counterexample))
     run.write(run.report_path.name, page)  # last: it is the largest, and shows that the others were written
-    return story
+    return counterexample

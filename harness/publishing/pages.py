@@ -35,9 +35,9 @@ from splitbrain.verdicts.verdict import Verdict
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
+    from splitbrain.reports.counterexample import Counterexample
+    from splitbrain.reports.counterexample.stored import RunContents
     from splitbrain.reports.html.messages import NetworkMessage
-    from splitbrain.reports.story import Story
-    from splitbrain.reports.story.stored import RunContents
 
 GIT: Final = ("git", "-c", "core.fsmonitor=", "-c", "core.hooksPath=/dev/null")
 """Git without the hooks that a repository configures."""
@@ -46,23 +46,23 @@ LEVELS_BUDGET_S: Final = 5.0
 """The time for judging all weaker levels together."""
 
 
-def render_run_page(run: Run, result: Result, story: Story, stored: RunContents) -> bytes:
-    """Render the page of a stored run. `stored` has its history and logs, from `stories.load_stored`."""
-    # Logs and messages are shown around the decisive moment of the story.
-    decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None) or 0
+def render_run_page(run: Run, result: Result, counterexample: Counterexample, stored: RunContents) -> bytes:
+    """Render the page of a stored run. `stored` has its history and logs, from `counterexamples.load_stored`."""
+    # Logs and messages are shown around the decisive moment of the counterexample.
+    decisive_ns = next((moment.time_ns for moment in counterexample.moments if moment.decisive), None) or 0
     shrunk = _parse_json_object(run.read_optional("shrunk.json"))
     wall_ns = None
     if stored.origin and not _is_simulated(result):
         wall_ns = stored.origin.wall_ns
     content = Content(
         result,
-        story,
+        counterexample,
         stored.sources.history,
         stored.history_error,
         levels=judge_levels(result, stored.sources.history),
         logs=stored.read_log_lines(decisive_ns),
         messages=_read_messages(run, stored, decisive_ns),
-        commands=tuple(_suggest_commands(run, result, is_shrunk=bool(shrunk or story.tried))),
+        commands=tuple(_suggest_commands(run, result, is_shrunk=bool(shrunk or counterexample.tried))),
         versions=tuple(_describe_versions(run)),
         shrunk=shrunk,
         wall_ns=wall_ns,
@@ -92,7 +92,7 @@ def _read_messages(run: Run, stored: RunContents, about_ns: int) -> list[Network
 
 
 def write_history_page(
-    page: Path, arguments: Sequence[str], result: Result, story: Story, history: History | None
+    page: Path, arguments: Sequence[str], result: Result, counterexample: Counterexample, history: History | None
 ) -> None:
     """Write the page of a history file.
 
@@ -105,7 +105,7 @@ def write_history_page(
     """
     commands = (("Judge it again", plugin_files.add_to_command(f"splitbrain check {shlex.join(arguments)}")),)
     trouble = "" if history else "The history does not fit into --memory, so there is nothing to draw."
-    content = Content(result, story, history, trouble, levels=judge_levels(result, history), commands=commands)
+    content = Content(result, counterexample, history, trouble, levels=judge_levels(result, history), commands=commands)
     save_page(page, render_html(content).encode(errors="backslashreplace"))
 
 

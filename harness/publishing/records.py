@@ -24,12 +24,12 @@ from splitbrain.harness.runs.resolve import find_system, select
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE
 from splitbrain.plan import Plan, Setting
-from splitbrain.reports.story.guarantees import select_untested
+from splitbrain.reports.counterexample.guarantees import select_untested
 from splitbrain.verdicts.anomalies import list_anomalies, merge_symptoms
 from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
-    from splitbrain.reports.story import Story
+    from splitbrain.reports.counterexample import Counterexample
 
 BUG_OPTION: Final = "bug"
 """The option that plants a bug. It stands for a regression of the code, so it is not part of the configuration."""
@@ -48,7 +48,7 @@ MEASURES: Final = {
 """For each field of a record: the name of its measure in the verdict of the checker `statistics`."""
 
 
-def update_record(run: Run, plan: Plan, result: Result, story: Story) -> None:
+def update_record(run: Run, plan: Plan, result: Result, counterexample: Counterexample) -> None:
     """Rewrite the record in the directory of a run that was judged again. It keeps its night, and what that expects.
 
     Nothing outside that directory is written, since the run may lie anywhere.
@@ -57,7 +57,7 @@ def update_record(run: Run, plan: Plan, result: Result, story: Story) -> None:
     if not earlier_records:
         return
     earlier = earlier_records[-1]
-    record = make_record(run, plan, result, story, night=earlier.night)
+    record = make_record(run, plan, result, counterexample, night=earlier.night)
     record = msgspec.structs.replace(record, expect=earlier.expect, finds=earlier.finds)
     try:
         run.write(index.RECORD, record.to_line())
@@ -79,7 +79,7 @@ def add_to_index(run: Run, records: Sequence[Record]) -> bool:
     return True
 
 
-def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: str = "") -> Record:
+def make_record(run: Run, plan: Plan, result: Result, counterexample: Counterexample, *, night: str = "") -> Record:
     """Build the record of a judged run. `night` is the date of the batch that it belongs to; "" for none."""
     first_entry = run.first_log_entry()
     began_at = str(first_entry.get("at", ""))[: len("2025-01-31T23:59:59")]
@@ -91,9 +91,9 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
         faults=tuple(sorted(plan.nemesis)),
         variant=variant_of(plan),
         outcome=result.outcome,
-        headline=story.headline,
+        headline=counterexample.headline,
         reason=why_undecided,
-        untested=() if why_undecided else select_untested(plan.check, story.guarantees),
+        untested=() if why_undecided else select_untested(plan.check, counterexample.guarantees),
         findings=tuple(_list_findings(result)),
         symptoms=tuple(symptom.kind.name for symptom in result.symptoms),
         seed=plan.seed,
@@ -245,21 +245,21 @@ def add_missing_records(store: Path) -> None:
         run = Run(Path(entry.path))
         if index.read_run(run.path) or run.read_format() != FORMAT:
             continue
-        story = read_story(run)
-        if story is None:
+        counterexample = read_counterexample(run)
+        if counterexample is None:
             continue
         try:
-            record = make_record(run, run.plan(), run.result(), story)
+            record = make_record(run, run.plan(), run.result(), counterexample)
         except (OSError, UsageError, msgspec.MsgspecError):
             continue  # it was cut off
         run.write(index.RECORD, record.to_line())
 
 
-def read_story(run: Run) -> Story | None:
-    """Read the story that a run's reports were made from; None if it has none, or one of another version."""
-    from splitbrain.reports.story import Story
+def read_counterexample(run: Run) -> Counterexample | None:
+    """Read the counterexample that a run's reports were made from; None if it has none, or one of another version."""
+    from splitbrain.reports.counterexample import Counterexample
 
     try:
-        return run.decode("story.json", Story)
+        return run.decode("counterexample.json", Counterexample)
     except UsageError:
         return None

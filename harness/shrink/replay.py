@@ -10,8 +10,8 @@ import msgspec
 
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import SplitbrainError, UsageError
+from splitbrain.harness.publishing.counterexamples import list_finished
 from splitbrain.harness.publishing.keep import without_certificates
-from splitbrain.harness.publishing.stories import list_finished
 from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve

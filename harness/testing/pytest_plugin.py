@@ -6,7 +6,8 @@ ended, the run is judged, and the test fails unless the run is valid.
     pytest --splitbrain-seeds 200
 
 A test under `@simulate` receives the finished run as the fixture `judged`. If the test fails and the run has a
-violation, the run is shrunk, and the report shows the anomaly, the story and the command that repeats this seed.
+violation, the run is shrunk, and the report shows the anomaly, the counterexample and the command that repeats this
+seed.
 
 The body of the test sees only valid runs and violations. A run that failed or is inconclusive fails the test. An
 untested one is skipped if other seeds can make up for it; if all seeds of a test are skipped, the session fails.
@@ -349,7 +350,7 @@ def _format_replay_command(item: pytest.Item) -> str:
 
 def _shrink(finished: FinishedRun) -> list[str]:
     """Shrink a failing run. Returns the lines for the report, with a listing of the smallest run that still fails."""
-    from splitbrain.harness.publishing.stories import list_finished
+    from splitbrain.harness.publishing.counterexamples import list_finished
     from splitbrain.harness.runs.execute import execute, scratch_folder
     from splitbrain.harness.runs.processor_limit import discard_quietly
     from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted

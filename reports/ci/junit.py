@@ -22,8 +22,8 @@ from xml.etree import ElementTree
 from splitbrain.base import plugin_files
 from splitbrain.base.words import format_number
 from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
-from splitbrain.reports.story import Story
-from splitbrain.reports.story.guarantees import find_gap, list_guarantee_rows
+from splitbrain.reports.counterexample import Counterexample
+from splitbrain.reports.counterexample.guarantees import find_gap, list_guarantee_rows
 from splitbrain.reports.summary import (
     describe_outcomes,
     format_fault_counts,
@@ -32,7 +32,7 @@ from splitbrain.reports.summary import (
     summarize_verdict,
 )
 from splitbrain.reports.terminal.coverage import FIGURES, describe_circumstance, format_figures, list_coverage_lines
-from splitbrain.reports.terminal.report import format_story
+from splitbrain.reports.terminal.report import format_counterexample
 from splitbrain.reports.text import (
     LABEL_LIMIT,
     NAME_LIMIT,
@@ -51,8 +51,8 @@ _ANOMALIES_MAX: Final = 10
 _FAULTS_MAX: Final = 50
 
 
-def render_junit(result: Result, story: Story | None = None) -> bytes:
-    """Render the XML as UTF-8. The story goes into the failure of the checker that it explains."""
+def render_junit(result: Result, counterexample: Counterexample | None = None) -> bytes:
+    """Render the XML as UTF-8. The counterexample goes into the failure of the checker that it explains."""
     suite = ElementTree.Element("testsuite", name=sanitize(result.title, TITLE_LIMIT))
     _add_properties(suite, result)
     verdicts = _list_leaf_verdicts(result.verdicts)
@@ -62,7 +62,7 @@ def render_junit(result: Result, story: Story | None = None) -> bytes:
     for row in rows:
         case = _add_case(suite, result, row.guarantee)
         if row.outcome == "violation":
-            _add_failure(case, by_checker[row.checker], story)
+            _add_failure(case, by_checker[row.checker], counterexample)
         elif row.outcome == "inconclusive":
             ElementTree.SubElement(case, "error", type="undecided", message=row.detail).text = row.detail
         elif row.outcome == "untested":
@@ -71,7 +71,7 @@ def render_junit(result: Result, story: Story | None = None) -> bytes:
     named = {name for row in rows for name in (row.checker, row.guarantee)}
     for verdict in verdicts:
         if sanitize(verdict.checker, LABEL_LIMIT) not in named:
-            _add_checker_case(suite, result, verdict, story)
+            _add_checker_case(suite, result, verdict, counterexample)
     _add_totals(suite, result)
     return serialize_suite(suite, root_attributes=suite.attrib)
 
@@ -144,13 +144,15 @@ def _describe_run(result: Result) -> Iterator[str]:
         yield f"and {format_number(len(result.faults) - _FAULTS_MAX)} more faults"
 
 
-def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdict, story: Story | None) -> None:
+def _add_checker_case(
+    suite: ElementTree.Element, result: Result, verdict: Verdict, counterexample: Counterexample | None
+) -> None:
     case = _add_case(suite, result, verdict.checker)
     summary = summarize_verdict(verdict)
     if reason := explain_unclear(verdict, result.findings):
         ElementTree.SubElement(case, "error", type="undecided", message=sanitize(f"Unclear, because {reason}."))
     elif verdict.answer == "invalid":
-        _add_failure(case, verdict, story)
+        _add_failure(case, verdict, counterexample)
     elif verdict.answer == "unknown":
         message = sanitize(summary or "undecided")
         if verdict.role == "advisory":
@@ -166,16 +168,16 @@ def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdi
             ElementTree.SubElement(case, "system-out").text = summary
 
 
-def _add_failure(case: ElementTree.Element, verdict: Verdict, story: Story | None) -> None:
-    """Describe a violation by the story, if that is about this checker, and by the checker's anomalies."""
+def _add_failure(case: ElementTree.Element, verdict: Verdict, counterexample: Counterexample | None) -> None:
+    """Describe a violation by the counterexample, if that is about this checker, and by the checker's anomalies."""
     anomalies = [anomaly for part in flatten_verdicts([verdict]) for anomaly in part.anomalies][:_ANOMALIES_MAX]
     summary = summarize_verdict(verdict)
     kind = anomalies[0].name if anomalies else "violation"
     message = anomalies[0].sentence if anomalies else summary
     lines = []
-    if story is not None and story.groups and story.groups[0].checker == verdict.checker:
-        message = f"{story.headline}. {story.summary}"
-        lines += [format_story(story), ""]
+    if counterexample is not None and counterexample.groups and counterexample.groups[0].checker == verdict.checker:
+        message = f"{counterexample.headline}. {counterexample.summary}"
+        lines += [format_counterexample(counterexample), ""]
     lines += [_describe_anomaly(anomaly) for anomaly in anomalies]
     omitted = count_anomalies(verdict) - len(anomalies)
     if omitted > 0:

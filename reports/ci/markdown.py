@@ -1,4 +1,4 @@
-"""Renders Markdown for GitHub's step summary and for issues: verdict, story, checkers, faults and command.
+"""Renders Markdown for GitHub's step summary and for issues: verdict, counterexample, checkers, faults and command.
 
     splitbrain show store/latest --format markdown >> "$GITHUB_STEP_SUMMARY"
 
@@ -15,9 +15,9 @@ from typing import Final
 from splitbrain.base import plugin_files
 from splitbrain.base.words import format_count
 from splitbrain.history.circumstances import PHASES
-from splitbrain.reports.story import Story
-from splitbrain.reports.story.guarantees import list_guarantee_rows
-from splitbrain.reports.story.structure import AnomalyGroup
+from splitbrain.reports.counterexample import Counterexample
+from splitbrain.reports.counterexample.guarantees import list_guarantee_rows
+from splitbrain.reports.counterexample.structure import AnomalyGroup
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
@@ -38,7 +38,7 @@ from splitbrain.reports.terminal.coverage import (
     list_coverage_rows,
     summarize_coverage,
 )
-from splitbrain.reports.terminal.report import format_story
+from splitbrain.reports.terminal.report import format_counterexample
 from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, format_duration, format_json, format_name, sanitize
 from splitbrain.verdicts.anomalies import count_anomalies, list_anomalies, sort_worst_first
 from splitbrain.verdicts.result import FaultEvidence, Result
@@ -54,17 +54,17 @@ def escape_markdown(text: str) -> str:
     return _SPECIAL.sub(lambda match: f"&#{ord(match.group())};", text)
 
 
-def render_markdown(result: Result, story: Story | None = None) -> str:
-    """Render the whole summary. If there is a story, it comes first."""
-    paragraphs = _render_paragraphs(result, story)
+def render_markdown(result: Result, counterexample: Counterexample | None = None) -> str:
+    """Render the whole summary. If there is a counterexample, it comes first."""
+    paragraphs = _render_paragraphs(result, counterexample)
     return "\n\n".join(paragraph for paragraph in paragraphs if paragraph) + "\n"
 
 
-def _render_paragraphs(result: Result, story: Story | None) -> Iterator[str]:
-    headline = story.headline if story else sanitize(result.headline, SENTENCE_LIMIT)
+def _render_paragraphs(result: Result, counterexample: Counterexample | None) -> Iterator[str]:
+    headline = counterexample.headline if counterexample else sanitize(result.headline, SENTENCE_LIMIT)
     yield f"## {GLYPHS[result.outcome].unicode} {format_outcome(result)} · {escape_markdown(headline)}"
-    if story:
-        yield escape_markdown(story.summary)
+    if counterexample:
+        yield escape_markdown(counterexample.summary)
     yield _clean(result.title, 120)
     yield escape_markdown(" · ".join([*list_facts(result), describe_outcomes(result), summarize_faults(result)]))
     if rows := list_guarantee_rows(result):
@@ -77,7 +77,7 @@ def _render_paragraphs(result: Result, story: Story | None) -> Iterator[str]:
     for note in (result.truncated, *result.notes):
         if note:
             yield f"> **Note:** {_clean(note, 600)}"
-    yield from _render_anomalies(result, story)
+    yield from _render_anomalies(result, counterexample)
     checkers_with_rows = {row.checker for row in rows}
     if others := tuple(verdict for verdict in result.verdicts if verdict.checker not in checkers_with_rows):
         yield _render_details("Other checkers", _render_checkers(others))
@@ -97,17 +97,17 @@ def _clean(text: str, limit: int) -> str:
     return escape_markdown(sanitize(text, limit))
 
 
-def _render_anomalies(result: Result, story: Story | None) -> Iterator[str]:
+def _render_anomalies(result: Result, counterexample: Counterexample | None) -> Iterator[str]:
     numbered_anomalies = list_anomalies(result)[:_ANOMALIES_MAX]
     unclear = {finding.kind.name for finding in result.findings if finding.is_unclear}
     if not numbered_anomalies:
         return
-    if story is not None and story.moments:
+    if counterexample is not None and counterexample.moments:
         yield "### What happened"
-        yield _render_code(format_story(story, width=100), "text")
+        yield _render_code(format_counterexample(counterexample, width=100), "text")
     yield "### What went wrong"
-    if story is not None:
-        yield "\n".join(f"- {escape_markdown(_describe_group(group))}" for group in story.groups)
+    if counterexample is not None:
+        yield "\n".join(f"- {escape_markdown(_describe_group(group))}" for group in counterexample.groups)
     lines = []
     for numbered in numbered_anomalies:
         anomaly = numbered.anomaly
@@ -116,7 +116,11 @@ def _render_anomalies(result: Result, story: Story | None) -> Iterator[str]:
         mark = " (unclear)" if anomaly.name in unclear else ""
         lines.append(f"{numbered.number}. **{guarantee}**{mark}{key} {_clean(anomaly.sentence, 2000)}")
     yield "\n".join(lines)
-    counts = map(count_anomalies, result.verdicts) if story is None else (group.count for group in story.groups)
+    counts = (
+        map(count_anomalies, result.verdicts)
+        if counterexample is None
+        else (group.count for group in counterexample.groups)
+    )
     omitted = sum(counts) - len(numbered_anomalies)
     if omitted > 0:
         yield f"and {format_count(omitted, 'more anomaly', 'more anomalies')}"

@@ -1,7 +1,7 @@
-"""Derives the JSON Schemas of verdict.json and story.json from the types that write them, so that neither can drift.
+"""Derives the JSON Schemas of verdict.json and counterexample.json from the types that write them, so that neither can drift.
 
     python -m splitbrain.reports.ci.schema > docs/reference/verdict.schema.json
-    python -m splitbrain.reports.ci.schema story > docs/reference/story.schema.json
+    python -m splitbrain.reports.ci.schema counterexample > docs/reference/counterexample.schema.json
 
 A unit test compares the files with what this makes, and real results with the files.
 """
@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.reports.story import Story
+from splitbrain.reports.counterexample import Counterexample
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE
 
@@ -31,9 +31,9 @@ def verdict_schema() -> dict[str, Any]:
     return schema
 
 
-def story_schema() -> dict[str, Any]:
-    """Return the JSON Schema of `Story.to_json`. Fields that have their default value are left out of the file."""
-    return _build_schema(Story, "story.json")
+def counterexample_schema() -> dict[str, Any]:
+    """Return the JSON Schema of `Counterexample.to_json`. Fields that have their default value are left out of the file."""
+    return _build_schema(Counterexample, "counterexample.json")
 
 
 def _build_schema(root_type: type, title: str) -> dict[str, Any]:
@@ -74,5 +74,5 @@ def schema_text(schema: dict[str, Any]) -> str:
 
 
 if __name__ == "__main__":
-    build_schema = story_schema if sys.argv[1:] == ["story"] else verdict_schema
+    build_schema = counterexample_schema if sys.argv[1:] == ["counterexample"] else verdict_schema
     sys.stdout.write(schema_text(build_schema()))

@@ -12,10 +12,16 @@ from typing import Any, Final, NamedTuple
 from markupsafe import Markup
 
 from splitbrain.history import Operations
+from splitbrain.reports.counterexample.calls import (
+    KEY_READS,
+    ClientCall,
+    describe_transaction_step,
+    normalize_steps,
+    read_call,
+)
 from splitbrain.reports.html.svg import element, group, join_classes
 from splitbrain.reports.levels import BOXES, Box
 from splitbrain.reports.rows import CertifiedDependency, find_rows, list_dependencies
-from splitbrain.reports.story.calls import KEY_READS, ClientCall, describe_transaction_step, normalize_steps, read_call
 from splitbrain.reports.text import format_moment, format_name, sanitize
 from splitbrain.verdicts.guarantees import Lattice
 from splitbrain.verdicts.result import FaultEvidence

@@ -11,9 +11,9 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from splitbrain.base import plugin_files
-from splitbrain.reports.html.picture import draw_story
+from splitbrain.reports.counterexample import Counterexample
+from splitbrain.reports.html.picture import draw_counterexample
 from splitbrain.reports.html.shell import render_page
-from splitbrain.reports.story import Story
 from splitbrain.verdicts.hunt import HuntFinding, HuntReport, name_anomalies
 
 TAGS: Final = {
@@ -30,15 +30,15 @@ ROW_GROUPS: Final = {
 }
 
 
-def render_hunt(report: HuntReport, stories: Mapping[str, Story]) -> bytes:
-    """Render the page, to be saved at `report.page`. `stories` are by the directory of a run, reduced or not."""
+def render_hunt(report: HuntReport, counterexamples: Mapping[str, Counterexample]) -> bytes:
+    """Render the page, to be saved at `report.page`. `counterexamples` are by the directory of a run, reduced or not."""
     folder = Path(report.page).parent
     by_name = groupby(report.columns, key=lambda column: column.name)
     return render_page(
         "hunt.html",
         report=report,
         tag=TAGS[report.outcome],
-        rounds=[_describe_round(findings, stories, folder) for findings in report.group_findings()],
+        rounds=[_describe_round(findings, counterexamples, folder) for findings in report.group_findings()],
         rows=[row for row in report.rows if row.total.rounds or (row.drawn and not report.ended_at_finding)],
         row_groups=ROW_GROUPS,
         column_groups=[(name, len(list(columns))) for name, columns in by_name],
@@ -46,14 +46,16 @@ def render_hunt(report: HuntReport, stories: Mapping[str, Story]) -> bytes:
     )
 
 
-def _describe_round(findings: list[HuntFinding], stories: Mapping[str, Story], folder: Path) -> dict[str, Any]:
+def _describe_round(
+    findings: list[HuntFinding], counterexamples: Mapping[str, Counterexample], folder: Path
+) -> dict[str, Any]:
     first = findings[0]
-    story = stories.get(first.reduced or first.run)
+    counterexample = counterexamples.get(first.reduced or first.run)
     return {
         "first": first,
         "anomalies": name_anomalies(findings),
-        "story": story,
-        "picture": draw_story(story) if story else None,
+        "counterexample": counterexample,
+        "picture": draw_counterexample(counterexample) if counterexample else None,
         "link": _link(first.run, folder),
         "reduced_link": _link(first.reduced, folder),
         "command": plugin_files.add_to_command(f"splitbrain run {shlex.quote(first.plan)}"),

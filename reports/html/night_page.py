@@ -1,4 +1,4 @@
-"""Renders the page of one night: what is new with its story, then what is open or flaky, then every configuration."""
+"""Renders the page of one night: what is new with its counterexample, then what is open or flaky, then every configuration."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from markupsafe import Markup
 from splitbrain.archive.triage import STATES, TriagedFinding, estimate_share
 from splitbrain.reports.ci.night import render_night_markdown
 from splitbrain.reports.html.index_page import STATE_LABELS, describe_finding, format_night, link_to_run
-from splitbrain.reports.html.picture import draw_story
+from splitbrain.reports.html.picture import draw_counterexample
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, format_share, group
 from splitbrain.reports.night import DETAIL_MAX, NightCombination, NightSummary, find_longest_outage_s
@@ -38,15 +38,17 @@ def render_night(summary: NightSummary) -> bytes:
 
 def _describe_findings(summary: NightSummary) -> list[dict[str, Any]]:
     file_options = ["--store", summary.store, "--known", summary.known]
-    untold_stories = dict(summary.stories)
+    untold_counterexamples = dict(summary.counterexamples)
     descriptions = []
     for finding in summary.triage.findings:
-        story = untold_stories.pop(finding.example.run, None)  # one run may show several findings, and has one story
+        counterexample = untold_counterexamples.pop(
+            finding.example.run, None
+        )  # one run may show several findings, and has one counterexample
         description = {
             **describe_finding(finding),
             "interval": _draw_interval(finding.failed, finding.runs) if finding.anomaly else "",
-            "story": story,
-            "picture": draw_story(story) if story else None,
+            "counterexample": counterexample,
+            "picture": draw_counterexample(counterexample) if counterexample else None,
             "mark": shlex.join(["splitbrain", "runs", "known", finding.id, "REASON", *file_options]),
             "changes": _describe_changes(finding),
             "run": finding.example.run,

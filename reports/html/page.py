@@ -17,18 +17,18 @@ from splitbrain.base.system_files import short_name
 from splitbrain.base.words import format_count, format_number
 from splitbrain.history import History
 from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.reports.counterexample import Counterexample
+from splitbrain.reports.counterexample.logs import TimedLogLine
+from splitbrain.reports.counterexample.nodes import describe_versions
+from splitbrain.reports.counterexample.structure import AnomalyGroup, Moment
 from splitbrain.reports.html.clocks import plot_clocks
 from splitbrain.reports.html.drawings import SIGNS, draw_cycle, draw_density, draw_levels
 from splitbrain.reports.html.messages import NetworkMessage
-from splitbrain.reports.html.picture import draw_story
+from splitbrain.reports.html.picture import draw_counterexample
 from splitbrain.reports.html.shell import bundle_scripts, content_policy, embed_json, load_template, read_assets
 from splitbrain.reports.html.timeline_data import ANOMALIES_MAX, TimelineData, build_timeline_data
 from splitbrain.reports.levels import BOXES
 from splitbrain.reports.rows import find_rows, list_dependencies
-from splitbrain.reports.story import Story
-from splitbrain.reports.story.logs import TimedLogLine
-from splitbrain.reports.story.nodes import describe_versions
-from splitbrain.reports.story.structure import AnomalyGroup, Moment
 from splitbrain.reports.strength import list_advice, list_blind_spots, list_shown
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
@@ -40,7 +40,7 @@ from splitbrain.reports.summary import (
     summarize_verdict,
 )
 from splitbrain.reports.terminal.coverage import FIGURES, describe_circumstance, format_figures
-from splitbrain.reports.terminal.report import format_story
+from splitbrain.reports.terminal.report import format_counterexample
 from splitbrain.reports.text import (
     LABEL_LIMIT,
     NAME_LIMIT,
@@ -112,7 +112,7 @@ FILTERS: Final = (
 
 @dataclass(frozen=True)
 class Content:
-    """The input of the page. Only result and story are required.
+    """The input of the page. Only result and counterexample are required.
 
     Attributes:
         history: None when it cannot be read, and `trouble` says why.
@@ -126,7 +126,7 @@ class Content:
     """
 
     result: Result
-    story: Story
+    counterexample: Counterexample
     history: History | None = None
     trouble: str = ""
     levels: Sequence[Verdict] = ()
@@ -144,13 +144,13 @@ def render_html(content: Content) -> str:
     timeline = TimelineData(facts={}, columns="")
     if content.history is not None:
         timeline = build_timeline_data(
-            content.result, content.story, content.history, content.logs, content.messages, content.wall_ns
+            content.result, content.counterexample, content.history, content.logs, content.messages, content.wall_ns
         )
     style = read_assets("page.css")
     script = bundle_scripts(*SCRIPTS)
     return load_template("template.html").render(
         **_describe_verdict(content),
-        **_describe_story(content, numbered_anomalies),
+        **_describe_counterexample(content, numbered_anomalies),
         **_describe_findings(content, numbered_anomalies),
         **_describe_run(content),
         examples=sum("finding" in anomaly for anomaly in timeline.facts.get("anomalies", ())) or 1,
@@ -175,7 +175,7 @@ def _describe_verdict(content: Content) -> dict[str, Any]:
     notes = [result.truncated, *result.notes]
     lead = ""
     if not gaps:  # the gaps of an untested run say more than these two
-        lead = content.story.summary
+        lead = content.counterexample.summary
         notes.insert(0, result.reason)
     seed = f"seed {format_name(result.plan['seed'], 24)}" if "seed" in result.plan else ""
     return {
@@ -193,7 +193,7 @@ def _describe_verdict(content: Content) -> dict[str, Any]:
         "advice": [sanitize(advice, NOTE_LIMIT) for advice in list_advice(result)] if gaps else [],
         "row_glyphs": ROW_GLYPHS,
         "shown": list_shown(result),
-        "untested": (*content.story.untested, *list_blind_spots(result)),
+        "untested": (*content.counterexample.untested, *list_blind_spots(result)),
     }
 
 
@@ -212,7 +212,7 @@ def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
     yield "Load", _summarize_load(result, content.shrunk)
     if result.faults or result.plan:
         yield "Faults", format_fault_counts(result.faults)
-    for row in content.story.nodes:
+    for row in content.counterexample.nodes:
         if row.versions:
             yield f"Version of {row.node}", describe_versions(row)
 
@@ -238,39 +238,43 @@ def _summarize_load(result: Result, shrunk: Mapping[str, Any]) -> str:
     return text
 
 
-# ── the story ────────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── the counterexample ────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _describe_story(content: Content, numbered_anomalies: Sequence[NumberedAnomaly]) -> dict[str, Any]:
+def _describe_counterexample(content: Content, numbered_anomalies: Sequence[NumberedAnomaly]) -> dict[str, Any]:
     """Return the values for the section "What happened"."""
-    story = content.story
+    counterexample = content.counterexample
     history = content.history
     cycle = None
-    if history and story.links and (numbered := _find_story_anomaly(numbered_anomalies, story)):
+    if (
+        history
+        and counterexample.links
+        and (numbered := _find_counterexample_anomaly(numbered_anomalies, counterexample))
+    ):
         cycle = draw_cycle(numbered.anomaly, history.operations)
     return {
-        "story": story,
-        "steps": _format_moments(story.moments),
-        "why": _mark_up(story.why.text, option=story.why.option) if story.why else "",
+        "counterexample": counterexample,
+        "steps": _format_moments(counterexample.moments),
+        "why": _mark_up(counterexample.why.text, option=counterexample.why.option) if counterexample.why else "",
         "cycle": cycle,
         "components": _list_cycles(numbered_anomalies, history) if history else {},
-        "picture": draw_story(story),
-        "as_text": format_story(story),
-        "decisive": _find_decisive_index(story),
+        "picture": draw_counterexample(counterexample),
+        "as_text": format_counterexample(counterexample),
+        "decisive": _find_decisive_index(counterexample),
     }
 
 
-def _find_decisive_index(story: Story) -> int:
+def _find_decisive_index(counterexample: Counterexample) -> int:
     """Return the operation that "Show on the timeline" selects."""
-    for moment in story.moments:
+    for moment in counterexample.moments:
         if moment.decisive and moment.operation is not None:
             return moment.operation
-    return story.operations[0].index if story.operations else 0
+    return counterexample.operations[0].index if counterexample.operations else 0
 
 
 def _format_moments(moments: Sequence[Moment]) -> list[dict[str, Any]]:
     times_ns = [moment.time_ns for moment in moments if moment.time_ns is not None]
-    # Show enough digits for a 10,000th of the story's length, but no more than milliseconds.
+    # Show enough digits for a 10,000th of the counterexample's length, but no more than milliseconds.
     step_ns = max(1_000_000, (max(times_ns, default=0) - min(times_ns, default=0)) // 10_000)
     steps = []
     for moment in moments:
@@ -284,7 +288,7 @@ def _format_moments(moments: Sequence[Moment]) -> list[dict[str, Any]]:
 
 
 def _mark_up(text: str, nodes: Sequence[str] = (), option: str = "") -> Markup:
-    """Escape a sentence of the story, with the names of these nodes in bold and the option as code."""
+    """Escape a sentence of the counterexample, with the names of these nodes in bold and the option as code."""
     html = str(escape(text)).replace("&#34;done&#34;", "“done”")
     for node in nodes:
         whole_word = rf"(?<![\w-]){re.escape(str(escape(node)))}(?![\w-])"
@@ -294,15 +298,17 @@ def _mark_up(text: str, nodes: Sequence[str] = (), option: str = "") -> Markup:
     return Markup(html)  # noqa: S704 - everything in it is escaped
 
 
-def _find_story_anomaly(numbered_anomalies: Sequence[NumberedAnomaly], story: Story) -> NumberedAnomaly | None:
-    """Return the checker's anomaly that the story is about, if there is one. Prefer one of the story's own kind."""
-    # Beside the transactions that it names, a story may show reads that only bear witness.
-    named = {operation.index for operation in story.operations if operation.name}
-    required = named or {operation.index for operation in story.operations}
+def _find_counterexample_anomaly(
+    numbered_anomalies: Sequence[NumberedAnomaly], counterexample: Counterexample
+) -> NumberedAnomaly | None:
+    """Return the checker's anomaly that the counterexample is about, if there is one. Prefer one of the counterexample's own kind."""
+    # Beside the transactions that it names, a counterexample may show reads that only bear witness.
+    named = {operation.index for operation in counterexample.operations if operation.name}
+    required = named or {operation.index for operation in counterexample.operations}
     if not required:
         return None
     fitting = [numbered for numbered in numbered_anomalies if required <= set(numbered.anomaly.ops)]
-    return min(fitting, key=lambda numbered: numbered.anomaly.name != story.groups[0].name, default=None)
+    return min(fitting, key=lambda numbered: numbered.anomaly.name != counterexample.groups[0].name, default=None)
 
 
 def _list_cycles(numbered_anomalies: Sequence[NumberedAnomaly], history: History) -> dict[str, list[tuple[int, str]]]:
@@ -341,7 +347,7 @@ def _summarize_cycle(anomaly: Anomaly, history: History) -> str:
 
 def _describe_findings(content: Content, numbered_anomalies: Sequence[NumberedAnomaly]) -> dict[str, Any]:
     """Return the values for the sections on what went wrong, and on what holds."""
-    story = content.story
+    counterexample = content.counterexample
     has_gaps = bool(_find_fatal_gaps(content.result))
     undecided = []
     for verdict in content.result.verdicts:
@@ -349,9 +355,9 @@ def _describe_findings(content: Content, numbered_anomalies: Sequence[NumberedAn
         if verdict.answer == "unknown" and not is_shown_above:
             undecided.append((_format_title(sanitize(verdict.checker, NAME_LIMIT)), summarize_verdict(verdict)))
     return {
-        "anomalies_total": sum(group.count for group in story.groups),
-        "is_lower_bound": any(group.at_least for group in story.groups),
-        "groups": [_describe_group(group, numbered_anomalies, content) for group in story.groups],
+        "anomalies_total": sum(group.count for group in counterexample.groups),
+        "is_lower_bound": any(group.at_least for group in counterexample.groups),
+        "groups": [_describe_group(group, numbered_anomalies, content) for group in counterexample.groups],
         "undecided": undecided,
         "levels": None
         if has_gaps
@@ -374,7 +380,7 @@ def _describe_group(
         if numbered.anomaly.name == group.name and numbered.verdict.checker == group.checker
     ]
     examples = [_describe_example(anomaly, content.history) for anomaly in anomalies[:EXAMPLES_MAX]]
-    if not examples and group.ops:  # the story found this kind by itself
+    if not examples and group.ops:  # the counterexample found this kind by itself
         examples = [{"sentence": "", "op": group.ops[0], "cycle": None}]
     more = ""
     if len(anomalies) > EXAMPLES_MAX:

@@ -1,7 +1,7 @@
-"""Draws a story for the page: its numbered moments, the nodes, and the operations of the clients.
+"""Draws a counterexample for the page: its numbered moments, the nodes, and the operations of the clients.
 
-It uses the logarithmic axis of the terminal's picture (`reports/story/picture.py`), so the last row states the length
-of each interval. It works without JavaScript and in print.
+It uses the logarithmic axis of the terminal's picture (`reports/counterexample/picture.py`), so the last row states the
+length of each interval. It works without JavaScript and in print.
 
 Labels are laid out for a wide screen and for a phone. A label that fits only the wide screen is hidden on the phone.
 """
@@ -16,9 +16,24 @@ from typing import Final, NamedTuple
 from markupsafe import Markup
 
 from splitbrain.base.words import format_number
+from splitbrain.reports.counterexample.picture import (
+    CLIENTS_MAX,
+    IN_ROW,
+    NODES_MAX,
+    Axis,
+    build_axis,
+    find_span,
+    is_timed,
+)
+from splitbrain.reports.counterexample.structure import (
+    Counterexample,
+    CounterexampleOperation,
+    LogMark,
+    Moment,
+    NodeFault,
+    NodeRow,
+)
 from splitbrain.reports.html.svg import element, format_share, group, join_classes
-from splitbrain.reports.story.picture import CLIENTS_MAX, IN_ROW, NODES_MAX, Axis, build_axis, find_span, is_timed
-from splitbrain.reports.story.structure import LogMark, Moment, NodeFault, NodeRow, Story, StoryOperation
 from splitbrain.reports.text import format_pause
 
 HEAD_ROW_PX: Final = 30
@@ -53,7 +68,7 @@ class RowLabel:
 
 
 @dataclass
-class StoryPicture:
+class CounterexamplePicture:
     """What the template shows: names at the left, and the drawing beside them."""
 
     rows: list[RowLabel] = field(default_factory=list)
@@ -89,20 +104,20 @@ class _DrawnFault(NamedTuple):
     nodes: list[str]
 
 
-def draw_story(story: Story) -> StoryPicture | None:
-    """Draw the picture of a story; None if it has too few moments."""
-    axis = build_axis(story, AXIS_UNITS + 1, GAP_UNITS)
+def draw_counterexample(counterexample: Counterexample) -> CounterexamplePicture | None:
+    """Draw the picture of a counterexample; None if it has too few moments."""
+    axis = build_axis(counterexample, AXIS_UNITS + 1, GAP_UNITS)
     if axis is None:
         return None
-    timed = is_timed(story)
-    involved = [row for row in story.nodes if row.place and timed]
+    timed = is_timed(counterexample)
+    involved = [row for row in counterexample.nodes if row.place and timed]
     nodes = sorted(involved, key=lambda row: row.place)[:NODES_MAX]
-    clients = list(dict.fromkeys(operation.client for operation in story.operations))[:CLIENTS_MAX]
+    clients = list(dict.fromkeys(operation.client for operation in counterexample.operations))[:CLIENTS_MAX]
     faults = _select_faults(nodes, axis)
 
     # The clients stand between the first node and the others.
-    picture = StoryPicture()
-    picture.add(HEAD_ROW_PX, _draw_numbers(story, axis, timed))
+    picture = CounterexamplePicture()
+    picture.add(HEAD_ROW_PX, _draw_numbers(counterexample, axis, timed))
     node_tops = {}
     client_tops = {}
     for row in nodes[:1]:
@@ -110,7 +125,7 @@ def draw_story(story: Story) -> StoryPicture | None:
         picture.add(NODE_ROW_PX, _draw_node(row, axis), *_name_node(row))
     for client in clients:
         client_tops[client] = picture.height
-        operations = [operation for operation in story.operations if operation.client == client]
+        operations = [operation for operation in counterexample.operations if operation.client == client]
         picture.add(CLIENT_ROW_PX, _draw_operations(operations, axis, timed), client, "client")
     for row in nodes[1:]:
         node_tops[row.node] = picture.height
@@ -120,15 +135,15 @@ def draw_story(story: Story) -> StoryPicture | None:
 
     body_px = picture.height - HEAD_ROW_PX
     background = [_draw_rectangle(fault.extent, y=HEAD_ROW_PX, height=body_px, class_="band") for fault in faults]
-    background += _draw_rules(story, axis, timed, body_px)
-    background += _draw_wires(story.operations, axis, timed, client_tops, node_tops)
+    background += _draw_rules(counterexample, axis, timed, body_px)
+    background += _draw_wires(counterexample.operations, axis, timed, client_tops, node_tops)
     picture.parts.insert(0, group(background))
     picture.add(FOOT_ROW_PX, _draw_durations(axis, timed))
     return picture
 
 
 def _name_node(row: NodeRow) -> tuple[str, str]:
-    """Return the name and the note of a node's row. A service has the name that the story's text gives it."""
+    """Return the name and the note of a node's row. A service has the name that the counterexample's text gives it."""
     return (row.service, row.node) if row.service else (row.node, "")
 
 
@@ -169,27 +184,27 @@ def _label_bar(texts: Sequence[str], extent: _Extent, css_class: str, y: int) ->
 # ── moments ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _place_moments(story: Story, axis: Axis, timed: bool) -> Iterator[tuple[Moment, str]]:
+def _place_moments(counterexample: Counterexample, axis: Axis, timed: bool) -> Iterator[tuple[Moment, str]]:
     """Yield each moment with its x coordinate."""
-    for moment in story.moments:
+    for moment in counterexample.moments:
         time = moment.time_ns if timed else moment.operation
         if time is not None:
             yield moment, format_share(_position(axis, time))
 
 
-def _draw_numbers(story: Story, axis: Axis, timed: bool) -> Iterator[Markup]:
-    for moment, x in _place_moments(story, axis, timed):
+def _draw_numbers(counterexample: Counterexample, axis: Axis, timed: bool) -> Iterator[Markup]:
+    for moment, x in _place_moments(counterexample, axis, timed):
         circle = element("circle", cx=x, cy=13, r=9)
         number = element("text", str(moment.number), x=x, y=17)
         css_class = "n bad" if moment.decisive else "n"
         yield group([circle, number], class_=css_class, data_n=moment.number)
 
 
-def _draw_rules(story: Story, axis: Axis, timed: bool, height: int) -> Iterator[Markup]:
+def _draw_rules(counterexample: Counterexample, axis: Axis, timed: bool, height: int) -> Iterator[Markup]:
     """Draw a vertical line below each number."""
     top = HEAD_ROW_PX - 8
     bottom = HEAD_ROW_PX + height
-    for moment, x in _place_moments(story, axis, timed):
+    for moment, x in _place_moments(counterexample, axis, timed):
         css_class = "rule bad" if moment.decisive else "rule"
         yield element("line", x1=x, x2=x, y1=top, y2=bottom, class_=css_class, data_n=moment.number)
 
@@ -290,7 +305,7 @@ class _LabelSpot(NamedTuple):
         return self.is_below == other.is_below and not is_apart
 
 
-def _measure_operation(operation: StoryOperation, axis: Axis, timed: bool) -> _Extent:
+def _measure_operation(operation: CounterexampleOperation, axis: Axis, timed: bool) -> _Extent:
     """An operation without an answer extends to the right edge."""
     start, stop = find_span(operation, timed)
     left = _position(axis, start)
@@ -299,7 +314,7 @@ def _measure_operation(operation: StoryOperation, axis: Axis, timed: bool) -> _E
     return _Extent(left, max(_position(axis, stop), left + BAR_SHARE_MIN))
 
 
-def _draw_operations(operations: Sequence[StoryOperation], axis: Axis, timed: bool) -> Iterator[Markup]:
+def _draw_operations(operations: Sequence[CounterexampleOperation], axis: Axis, timed: bool) -> Iterator[Markup]:
     """Draw one client's operations, each with a label above or below it if there is room."""
     top = (CLIENT_ROW_PX - BAR_PX) // 2 + 2
     yield _draw_top_border()
@@ -337,7 +352,7 @@ def _find_label_spot(letters: int, bar: _Extent, taken: Sequence[_LabelSpot]) ->
 
 
 def _draw_wires(
-    operations: Sequence[StoryOperation],
+    operations: Sequence[CounterexampleOperation],
     axis: Axis,
     timed: bool,
     client_tops: dict[str, int],

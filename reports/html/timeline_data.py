@@ -14,14 +14,14 @@ import msgspec
 from splitbrain.history import History
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import Op
+from splitbrain.reports.counterexample import Counterexample
+from splitbrain.reports.counterexample.logs import TimedLogLine
+from splitbrain.reports.counterexample.structure import LogLine
 from splitbrain.reports.html.messages import NetworkMessage, pack_messages
 from splitbrain.reports.html.operations import pack_operations
 from splitbrain.reports.html.orders import find_orders, pack_orders
 from splitbrain.reports.html.packing import Blobs
 from splitbrain.reports.rows import has_times
-from splitbrain.reports.story import Story
-from splitbrain.reports.story.logs import TimedLogLine
-from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.summary import format_fault_name
 from splitbrain.reports.text import LABEL_LIMIT, NAME_LIMIT, NOTE_LIMIT, PARAGRAPH_LIMIT, sanitize
 from splitbrain.verdicts.anomalies import NumberedAnomaly, list_anomalies
@@ -47,7 +47,7 @@ class MarkedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tru
 
     Attributes:
         ops, culprit: Invocation indices, as in `Anomaly`.
-        finding: Its `NumberedAnomaly.number`; None if the story found it by itself.
+        finding: Its `NumberedAnomaly.number`; None if the counterexample found it by itself.
     """
 
     name: str
@@ -69,7 +69,7 @@ class FurtherAnomalies(msgspec.Struct, frozen=True, kw_only=True):
 
 def build_timeline_data(
     result: Result,
-    story: Story,
+    counterexample: Counterexample,
     history: History,
     logs: Sequence[TimedLogLine],
     messages: Sequence[NetworkMessage],
@@ -77,8 +77,8 @@ def build_timeline_data(
 ) -> TimelineData:
     """Pack a run for the timeline. The last three arguments are as in `Content`."""
     numbered_anomalies = list_anomalies(result)
-    anomalies = list_examples(story, numbered_anomalies[:ANOMALIES_MAX])
-    further = list_further_anomalies(story, anomalies)
+    anomalies = list_examples(counterexample, numbered_anomalies[:ANOMALIES_MAX])
+    further = list_further_anomalies(counterexample, anomalies)
     faults = result.faults
     blobs = Blobs()
     marked = [index for anomaly in anomalies for index in anomaly.ops]
@@ -95,7 +95,7 @@ def build_timeline_data(
     pack_messages(blobs, messages)
 
     facts["columns"] = blobs.layout
-    facts["nodes"] = msgspec.to_builtins(story.nodes)
+    facts["nodes"] = msgspec.to_builtins(counterexample.nodes)
     facts["began_ms"] = None if wall_ns is None else wall_ns / 1e6
     facts["faults"] = [_describe_fault(fault, lines_by_fault.get(fault.fault, ())) for fault in faults]
     facts["anomalies"] = msgspec.to_builtins(anomalies)
@@ -103,8 +103,8 @@ def build_timeline_data(
     return TimelineData(facts=facts, columns=blobs.text)
 
 
-def list_further_anomalies(story: Story, examples: Sequence[MarkedAnomaly]) -> list[FurtherAnomalies]:
-    """Return the operations that the story counts as anomalies, and that are not the culprit of such an example."""
+def list_further_anomalies(counterexample: Counterexample, examples: Sequence[MarkedAnomaly]) -> list[FurtherAnomalies]:
+    """Return the operations that the counterexample counts as anomalies, and that are not the culprit of such an example."""
     culprits = {(example.name, example.culprit) for example in examples}
     return [
         FurtherAnomalies(
@@ -113,12 +113,12 @@ def list_further_anomalies(story: Story, examples: Sequence[MarkedAnomaly]) -> l
             sentence=f"{group.headline}.",
             ops=tuple(index for index in group.ops if (group.name, index) not in culprits),
         )
-        for group in story.groups
+        for group in counterexample.groups
     ]
 
 
-def list_examples(story: Story, numbered_anomalies: Sequence[NumberedAnomaly]) -> list[MarkedAnomaly]:
-    """Return the anomalies that a reader steps through. The one of the story comes first."""
+def list_examples(counterexample: Counterexample, numbered_anomalies: Sequence[NumberedAnomaly]) -> list[MarkedAnomaly]:
+    """Return the anomalies that a reader steps through. The one of the counterexample comes first."""
     anomalies = [
         MarkedAnomaly(
             name=sanitize(numbered.anomaly.name, NAME_LIMIT),
@@ -130,20 +130,22 @@ def list_examples(story: Story, numbered_anomalies: Sequence[NumberedAnomaly]) -
         )
         for numbered in numbered_anomalies
     ]
-    story_ops = tuple(operation.index for operation in story.operations)
-    if not story_ops:
+    counterexample_ops = tuple(operation.index for operation in counterexample.operations)
+    if not counterexample_ops:
         return anomalies
-    decisive = next((operation.index for operation in story.operations if operation.decisive), story_ops[-1])
+    decisive = next(
+        (operation.index for operation in counterexample.operations if operation.decisive), counterexample_ops[-1]
+    )
     for anomaly in anomalies:
-        if anomaly.culprit == decisive and set(story_ops) <= set(anomaly.ops):
+        if anomaly.culprit == decisive and set(counterexample_ops) <= set(anomaly.ops):
             anomalies.remove(anomaly)
             return [anomaly, *anomalies]
-    # No checker reported the story's example.
+    # No checker reported the counterexample's example.
     example = MarkedAnomaly(
-        name=sanitize(story.groups[0].name, NAME_LIMIT),
-        guarantee=sanitize(story.groups[0].guarantee, NAME_LIMIT),
-        sentence=story.summary,
-        ops=story_ops,
+        name=sanitize(counterexample.groups[0].name, NAME_LIMIT),
+        guarantee=sanitize(counterexample.groups[0].guarantee, NAME_LIMIT),
+        sentence=counterexample.summary,
+        ops=counterexample_ops,
         culprit=decisive,
     )
     return [example, *anomalies]

@@ -67,7 +67,7 @@ def wrap(lead: str, text: str) -> list[str]:
 def _describe_round(findings: list[HuntFinding]) -> Iterator[str]:
     first = findings[0]
     discovery = f"Found after {first.found_s:,.0f} s, in round {first.round}: {first.means}."
-    headline = first.story_headline
+    headline = first.counterexample_headline
     yield from _wrap_all("finding", [headline, discovery, f"Anomalies: {name_anomalies(findings)}."])
     yield from _wrap_all("", first.tried)
     yield _label("again", plugin_files.add_to_command(f"splitbrain run {shlex.quote(first.plan)}"))

@@ -31,9 +31,9 @@ from splitbrain.base.plugin_files import add_to_command
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.fail_over import find_fail_over
 from splitbrain.interfaces.upgrades import parse_version
-from splitbrain.reports.story import Story
-from splitbrain.reports.story.nodes import describe_versions
-from splitbrain.reports.story.picture import ASCII, UNICODE, draw_run, draw_story
+from splitbrain.reports.counterexample import Counterexample
+from splitbrain.reports.counterexample.nodes import describe_versions
+from splitbrain.reports.counterexample.picture import ASCII, UNICODE, draw_counterexample, draw_run
 from splitbrain.reports.strength import list_advice, list_blind_spots, list_shown
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
@@ -78,7 +78,7 @@ LABEL_WIDTH: Final = 7
 INDENT: Final = LABEL_WIDTH + 2
 """Where the text after a label begins."""
 _DATE: Final = re.compile(r"^\[?\d{4}[-/]\d\d[-/]\d\d[T ][\d:.,+Z-]+\]? +")
-"""The date at the start of a log line. The story gives the time already."""
+"""The date at the start of a log line. The counterexample gives the time already."""
 _FINDING: Final = "bold red"
 _STYLES: Final = {
     "valid": "bold green",
@@ -93,7 +93,7 @@ _ANSWER_STYLES: Final = {"valid": "green", "unknown": "yellow", "invalid": "bold
 
 def print_verdict(
     result: Result,
-    story: Story,
+    counterexample: Counterexample,
     run: Run | None = None,
     console: Console | None = None,
     *,
@@ -110,7 +110,7 @@ def print_verdict(
     """
     console = console or make_console()
     wrapper = _LineWrapper(min(console.width, WIDEST), unicode="utf" in console.encoding.lower())
-    writer = _ReportWriter(result, story, run, wrapper)
+    writer = _ReportWriter(result, counterexample, run, wrapper)
     lines = list(writer.format_details()) if details else []
     lines += writer.lay_out(with_commands=with_commands)
     for line in lines:
@@ -132,17 +132,17 @@ def format_run_path(path: Path) -> str:
     return str(path)
 
 
-def format_story(story: Story, width: int = 80) -> str:
-    """Format the story with its picture and its reason as plain text, for JUnit and Markdown."""
+def format_counterexample(counterexample: Counterexample, width: int = 80) -> str:
+    """Format the counterexample with its picture and its reason as plain text, for JUnit and Markdown."""
     wrapper = _LineWrapper(width, unicode=True)
-    lines = _format_moments(story, wrapper)
+    lines = _format_moments(counterexample, wrapper)
     lines.append(Text())
-    if story.moments:
-        lines += draw_story(story, wrapper.width)
+    if counterexample.moments:
+        lines += draw_counterexample(counterexample, wrapper.width)
     lines.append(Text())
-    lines += _format_log_line(story, wrapper)
-    lines += _format_cause(story, wrapper)
-    lines += _format_services(story, wrapper)
+    lines += _format_log_line(counterexample, wrapper)
+    lines += _format_cause(counterexample, wrapper)
+    lines += _format_services(counterexample, wrapper)
     return "\n".join(line.plain.rstrip() for line in lines).strip("\n")
 
 
@@ -195,20 +195,22 @@ def _pad_label(label: str) -> str:
     return f" {label.ljust(LABEL_WIDTH)} "
 
 
-# ── the parts that need only the story ───────────────────────────────────────────────────────────────────────────────
+# ── the parts that need only the counterexample ───────────────────────────────────────────────────────────────────────
 
 
-def _format_moments(story: Story, wrapper: _LineWrapper) -> list[Text]:
+def _format_moments(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
     """Format the numbered lines and the conclusion. Times appear only if the history has them."""
-    if not story.moments:
+    if not counterexample.moments:
         return []
-    times_ns = [moment.time_ns for moment in story.moments if moment.time_ns is not None]
-    # Show enough digits for a 200th of the story's length, but no more than milliseconds.
+    times_ns = [moment.time_ns for moment in counterexample.moments if moment.time_ns is not None]
+    # Show enough digits for a 200th of the counterexample's length, but no more than milliseconds.
     step_ns = max(1_000_000, (max(times_ns, default=0) - min(times_ns, default=0)) // 200)
-    times = ["" if moment.time_ns is None else format_moment(moment.time_ns, step_ns) for moment in story.moments]
+    times = [
+        "" if moment.time_ns is None else format_moment(moment.time_ns, step_ns) for moment in counterexample.moments
+    ]
     time_width = max(map(len, times))
     lines: list[Text] = []
-    for moment, time in zip(story.moments, times, strict=True):
+    for moment, time in zip(counterexample.moments, times, strict=True):
         lead = f" {moment.number}  "
         if time_width:
             lead += f"{time.rjust(time_width)}  "
@@ -216,17 +218,17 @@ def _format_moments(story: Story, wrapper: _LineWrapper) -> list[Text]:
         wrapped = wrapper.wrap(lead, moment.text, style, max_lines=3)
         wrapped[0].stylize("dim not bold", 0, len(lead))
         lines += wrapped
-    if story.conclusion:
-        lines += wrapper.wrap("    ", story.conclusion, _FINDING, max_lines=5)
-    if story.explanation:
-        lines += wrapper.wrap("    ", story.explanation, max_lines=3)
+    if counterexample.conclusion:
+        lines += wrapper.wrap("    ", counterexample.conclusion, _FINDING, max_lines=5)
+    if counterexample.explanation:
+        lines += wrapper.wrap("    ", counterexample.explanation, max_lines=3)
     return lines
 
 
-def _format_log_line(story: Story, wrapper: _LineWrapper) -> list[Text]:
-    """Quote the line of a server's log that shows the cause: a deletion, or else the last one that the story uses."""
-    lines = [moment.log for moment in story.moments if moment.log]
-    deletions = [moment.log for moment in story.moments if moment.log and moment.form == "deletion"]
+def _format_log_line(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
+    """Quote the line of a server's log that shows the cause: a deletion, or else the last one that the counterexample uses."""
+    lines = [moment.log for moment in counterexample.moments if moment.log]
+    deletions = [moment.log for moment in counterexample.moments if moment.log and moment.form == "deletion"]
     if not lines:
         return []
     line = (deletions or lines)[-1]
@@ -236,35 +238,35 @@ def _format_log_line(story: Story, wrapper: _LineWrapper) -> list[Text]:
     return wrapper.label("log", text, max_lines=1)
 
 
-def _format_cause(story: Story, wrapper: _LineWrapper) -> list[Text]:
+def _format_cause(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
     """Say what we had to kill, whether the configuration promises the broken guarantee, and what experiments showed."""
-    lines = wrapper.label_list("killed", story.forced_kills, max_lines=2)
-    if story.why is not None:
-        lines += wrapper.label("why", story.why.text, max_lines=2)
-    lines += wrapper.label_list("tried", story.tried, max_lines=2)
+    lines = wrapper.label_list("killed", counterexample.forced_kills, max_lines=2)
+    if counterexample.why is not None:
+        lines += wrapper.label("why", counterexample.why.text, max_lines=2)
+    lines += wrapper.label_list("tried", counterexample.tried, max_lines=2)
     return lines
 
 
-def _format_services(story: Story, wrapper: _LineWrapper) -> list[Text]:
+def _format_services(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
     """Say which service each node belongs to, if services have roles."""
-    clauses = [f"{row.node} is {row.service}" for row in story.nodes if row.service]
+    clauses = [f"{row.node} is {row.service}" for row in counterexample.nodes if row.service]
     if not clauses:
         return []
     return wrapper.label("nodes", ", ".join(clauses), max_lines=2)
 
 
-def _format_versions(story: Story, wrapper: _LineWrapper) -> list[Text]:
+def _format_versions(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
     """Say which versions each node ran, if the run has a rolling upgrade."""
-    sentences = [f"{row.node}: {describe_versions(row)}." for row in story.nodes if row.versions]
+    sentences = [f"{row.node}: {describe_versions(row)}." for row in counterexample.nodes if row.versions]
     if not sentences:
         return []
     return wrapper.label("version", " ".join(sentences), max_lines=4)
 
 
-def _format_file_lines(story: Story, wrapper: _LineWrapper) -> list[Text]:
-    """Say where the operations of the story are in the file of another tool."""
+def _format_file_lines(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
+    """Say where the operations of the counterexample are in the file of another tool."""
     clauses = []
-    for operation in sorted(story.operations, key=lambda operation: operation.moment):
+    for operation in sorted(counterexample.operations, key=lambda operation: operation.moment):
         if operation.moment and operation.lines:
             noun = "line" if len(operation.lines) == 1 else "lines"
             numbers = " and ".join(map(str, operation.lines))
@@ -287,27 +289,27 @@ class _Suggestion(NamedTuple):
 class _ReportWriter:
     """Builds the lines of the report. Each is one `Text` that fits the width."""
 
-    def __init__(self, result: Result, story: Story, run: Run | None, wrapper: _LineWrapper) -> None:
+    def __init__(self, result: Result, counterexample: Counterexample, run: Run | None, wrapper: _LineWrapper) -> None:
         self._result = result
-        self._story = story
+        self._counterexample = counterexample
         self._run = run
         self._wrapper = wrapper
 
     def lay_out(self, *, with_commands: bool) -> list[Text]:
         """Return the head, the moments, the picture and the labelled lines, in LINES_MAX lines if possible."""
-        story = self._story
+        counterexample = self._counterexample
         wrapper = self._wrapper
 
         # These lines always appear.
         head = [*self._format_head(), *self._format_guarantees()]
         if self._result.plan or self._result.faults:
             head += wrapper.label("faults", format_fault_counts(self._result.faults), max_lines=None)
-        moments = _format_moments(story, wrapper)
-        tail = self._format_findings() if story.groups else list(self._format_what_was_tested())
-        tail += _format_cause(story, wrapper)
-        tail += _format_services(story, wrapper)
-        tail += _format_versions(story, wrapper)
-        tail += _format_file_lines(story, wrapper)
+        moments = _format_moments(counterexample, wrapper)
+        tail = self._format_findings() if counterexample.groups else list(self._format_what_was_tested())
+        tail += _format_cause(counterexample, wrapper)
+        tail += _format_services(counterexample, wrapper)
+        tail += _format_versions(counterexample, wrapper)
+        tail += _format_file_lines(counterexample, wrapper)
         tail += self._format_notes()
         picture = self._draw_picture()
         spare = LINES_MAX - len(head) - len(moments) - len(picture) - len(tail)
@@ -324,7 +326,11 @@ class _ReportWriter:
             head += summary
             spare -= len(summary)
             summary = []
-        for extra in (self._format_weakest(), _format_log_line(story, wrapper), self._format_possible_states()):
+        for extra in (
+            self._format_weakest(),
+            _format_log_line(counterexample, wrapper),
+            self._format_possible_states(),
+        ):
             if spare >= len(extra):
                 tail = extra + tail
                 spare -= len(extra)
@@ -347,7 +353,7 @@ class _ReportWriter:
         wrapper = self._wrapper
         glyph = GLYPHS[result.outcome].choose(unicode=wrapper.unicode)
         verdict = Text.assemble((f"{format_outcome(result)} {glyph}", _STYLES.get(result.outcome, _INCONCLUSIVE)))
-        headline = wrapper.truncate(self._story.headline, wrapper.width - verdict.cell_len - 2)
+        headline = wrapper.truncate(self._counterexample.headline, wrapper.width - verdict.cell_len - 2)
         verdict.append(f"  {headline}", "bold")
 
         # Until the second line fits, first shorten the title step by step, and then drop facts from the end.
@@ -363,7 +369,7 @@ class _ReportWriter:
     def _format_guarantees(self) -> Iterator[Text]:
         """Yield one row for each guarantee. On a narrow terminal, the detail wraps below the name."""
         wrapper = self._wrapper
-        rows = self._story.guarantees
+        rows = self._counterexample.guarantees
         name_width = max((len(row.guarantee) for row in rows), default=0)
         for row in rows:
             sign = f" {ROW_GLYPHS[row.outcome].choose(unicode=wrapper.unicode)} "
@@ -377,23 +383,25 @@ class _ReportWriter:
 
     def _format_summary(self) -> list[Text]:
         """Say what one client experienced, or what held in a history file, unless another line says the same."""
-        story = self._story
-        if not story.groups and (self._result.plan or self._result.outcome == "untested"):
+        counterexample = self._counterexample
+        if not counterexample.groups and (self._result.plan or self._result.outcome == "untested"):
             return []
-        if not story.summary or (story.moments and story.summary == story.conclusion):
+        if not counterexample.summary or (
+            counterexample.moments and counterexample.summary == counterexample.conclusion
+        ):
             return []
-        return self._wrapper.wrap("", story.summary)
+        return self._wrapper.wrap("", counterexample.summary)
 
     def _format_weakest(self) -> list[Text]:
         """Name the weakest violated levels, unless the rows of the guarantees name them."""
         levels = find_weakest_broken(self._result.verdicts)
-        if {row.guarantee for row in self._story.guarantees}.issuperset(levels):
+        if {row.guarantee for row in self._counterexample.guarantees}.issuperset(levels):
             return []
         return self._wrapper.label("level", f"weakest known to be violated: {', '.join(levels)}", max_lines=2)
 
     def _format_possible_states(self) -> list[Text]:
-        """Name the object's possible states when the story begins, if a checker has computed them."""
-        moment_numbers = {operation.index: operation.moment for operation in self._story.operations}
+        """Name the object's possible states when the counterexample begins, if a checker has computed them."""
+        moment_numbers = {operation.index: operation.moment for operation in self._counterexample.operations}
         for numbered in list_anomalies(self._result):
             anomaly = numbered.anomaly
             if anomaly.before and anomaly.ops and (number := moment_numbers.get(min(anomaly.ops))):
@@ -403,16 +411,16 @@ class _ReportWriter:
         return []
 
     def _draw_picture(self) -> list[Text]:
-        """Draw the story or, for a run without findings, the nodes' roles over the whole run."""
+        """Draw the counterexample or, for a run without findings, the nodes' roles over the whole run."""
         signs = UNICODE if self._wrapper.unicode else ASCII
-        if self._story.moments:
-            return draw_story(self._story, self._wrapper.width, signs)
-        if self._story.groups:
+        if self._counterexample.moments:
+            return draw_counterexample(self._counterexample, self._wrapper.width, signs)
+        if self._counterexample.groups:
             return []
-        return draw_run(self._story, self._result.duration_ns, self._wrapper.width, signs)
+        return draw_run(self._counterexample, self._result.duration_ns, self._wrapper.width, signs)
 
     def _format_findings(self) -> list[Text]:
-        groups = self._story.groups
+        groups = self._counterexample.groups
         text = ", ".join(group.text for group in groups)
         if len(groups) == 1 and groups[0].cause:
             text += f", {groups[0].cause}"
@@ -423,14 +431,14 @@ class _ReportWriter:
     def _format_what_was_tested(self) -> Iterator[Text]:
         """For a run without findings, say what it has shown, and what it has not."""
         result = self._result
-        story = self._story
+        counterexample = self._counterexample
         label = self._wrapper.label
         if self._lacks_evidence():
             yield from self._format_gaps()
         if shown := list_shown(result):
             yield from label("shown", " ".join(shown), max_lines=None)
-        if story.untested and not self._lacks_evidence():
-            yield from label("limits", " ".join(story.untested), "yellow", max_lines=None)
+        if counterexample.untested and not self._lacks_evidence():
+            yield from label("limits", " ".join(counterexample.untested), "yellow", max_lines=None)
         if result.outcome == "valid" and result.blind_spots:
             yield from label("blind", " ".join(list_blind_spots(result)), "yellow", max_lines=None)
 
@@ -463,7 +471,7 @@ class _ReportWriter:
                 yield from self._format_product(product)
             if failures := self._run.client_failures():
                 yield from label("clients", sanitize(failures, SENTENCE_LIMIT), "yellow", max_lines=7)
-        is_explained = result.outcome == "untested" and self._story.why is not None
+        is_explained = result.outcome == "untested" and self._counterexample.why is not None
         if result.reason and not self._lacks_evidence() and not is_explained:
             yield from label("why", sanitize(result.reason, SENTENCE_LIMIT), "yellow", max_lines=4)
         for note in result.notes:
@@ -480,7 +488,7 @@ class _ReportWriter:
         yield from label("tested", sanitize(tested), max_lines=2)
         if "upgrade_image" in product:
             upgrade = _describe_image(product["upgrade_image"], product.get("upgrade_digest", ""))
-            new_versions = [row.versions[1].version for row in self._story.nodes if len(row.versions) > 1]
+            new_versions = [row.versions[1].version for row in self._counterexample.nodes if len(row.versions) > 1]
             if new_versions and parse_version(new_versions[0]):
                 upgrade = f"{new_versions[0]}, {upgrade}"
             yield from label("", sanitize(f"then {upgrade}"), max_lines=2)
@@ -501,7 +509,7 @@ class _ReportWriter:
         argument = "" if is_latest else f" {path}"  # `show` and `shrink` take the latest run by default
 
         next_steps = [_Suggestion(f"splitbrain show{argument} --web", "the page")]
-        if result.outcome == "violation" and not self._story.tried:
+        if result.outcome == "violation" and not self._counterexample.tried:
             next_steps.append(_Suggestion(add_to_command(f"splitbrain shrink{argument}"), "smaller"))
         if fail_over := self._find_untried_fail_over():
             system = shlex.quote(sanitize(str(result.plan["system"]), limit=100))

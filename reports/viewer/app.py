@@ -21,8 +21,8 @@ from splitbrain.archive.triage import URGENT, Triage
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.base.words import format_count
 from splitbrain.history.operations import OK
+from splitbrain.reports.counterexample.picture import draw_counterexample
 from splitbrain.reports.html.page import FILTERS
-from splitbrain.reports.story.picture import draw_story
 from splitbrain.reports.summary import GLYPHS, format_outcome, list_facts
 from splitbrain.reports.text import PARAGRAPH_LIMIT, format_name, sanitize
 from splitbrain.reports.viewer import tabs
@@ -30,7 +30,7 @@ from splitbrain.reports.viewer.frame import WIDE, TabScreen, bind, format_keys
 from splitbrain.reports.viewer.loaded import LoadedRun
 from splitbrain.reports.viewer.timeline import Viewport, draw_clients, draw_nodes, draw_ruler
 
-TABS: Final = ("Story", "Findings", "Operations", "Timeline", "Logs", "Faults", "Plan")
+TABS: Final = ("Counterexample", "Findings", "Operations", "Timeline", "Logs", "Faults", "Plan")
 LIST_LINES: Final = 12
 """The timeline leaves at least this many lines of the screen to everything else."""
 FIT_FACTOR: Final = 6
@@ -140,7 +140,7 @@ class RunScreen(TabScreen):
         self._run = run
         self._operations = tabs.list_operations(run)
         self._tabs = {
-            "Story": tabs.list_story(run),
+            "Counterexample": tabs.list_counterexample(run),
             "Findings": tabs.list_findings(run),
             "Operations": self._operations,
             "Timeline": self._operations,
@@ -148,8 +148,8 @@ class RunScreen(TabScreen):
             "Faults": tabs.list_faults(run),
             "Plan": tabs.list_plan(run),
         }
-        self._shown = "Story"
-        self.tab = self._tabs["Story"]
+        self._shown = "Counterexample"
+        self.tab = self._tabs["Counterexample"]
         self._window = Viewport(run.end_ns)
         culprits = [example.culprit for example in run.examples if example.culprit is not None]
         self._culprits = list(dict.fromkeys(culprits))
@@ -173,7 +173,7 @@ class RunScreen(TabScreen):
 
     def _format_title(self) -> Text:
         result = self._run.result
-        verdict = f"{format_outcome(result)} {GLYPHS[result.outcome].unicode}  {self._run.story.headline}"
+        verdict = f"{format_outcome(result)} {GLYPHS[result.outcome].unicode}  {self._run.counterexample.headline}"
         facts = list_facts(result)
         parts = [verdict, *facts, result.title] if self._is_wide else [verdict, *facts[:2]]
         return Text(sanitize(" " + "   ".join(parts), PARAGRAPH_LIMIT))
@@ -201,8 +201,8 @@ class RunScreen(TabScreen):
         width, height = self.app.size
         if self._shown in ("Findings", "Plan"):
             return []
-        if self._shown == "Story" and run.story.moments:
-            return draw_story(run.story, width - 1)
+        if self._shown == "Counterexample" and run.counterexample.moments:
+            return draw_counterexample(run.counterexample, width - 1)
         self._window.follow(self._time_ns)
         axis = self._window.make_axis(width)
         ruler = draw_ruler(axis, self._time_ns)
@@ -223,10 +223,10 @@ class RunScreen(TabScreen):
         self.action_show(TABS[(TABS.index(self._shown) + step) % len(TABS)])
 
     def go_back(self) -> None:
-        if self._shown == "Story":
+        if self._shown == "Counterexample":
             super().go_back()
         else:
-            self.action_show("Story")
+            self.action_show("Counterexample")
 
     def _show_operation(self, row: int) -> None:
         self._operations.reveal(row)

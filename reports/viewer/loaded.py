@@ -10,11 +10,11 @@ import numpy as np
 
 from splitbrain.history import History
 from splitbrain.history.operations import pair
+from splitbrain.reports.counterexample import Counterexample
+from splitbrain.reports.counterexample.logs import TimedLogLine
 from splitbrain.reports.html.operations import encode_errors, format_values, measure_times
 from splitbrain.reports.html.timeline_data import MarkedAnomaly, list_examples, list_further_anomalies
 from splitbrain.reports.rows import find_rows
-from splitbrain.reports.story import Story
-from splitbrain.reports.story.logs import TimedLogLine
 from splitbrain.verdicts.anomalies import list_anomalies
 from splitbrain.verdicts.result import Result
 
@@ -30,7 +30,7 @@ class LoadedAnomaly(NamedTuple):
 
 
 class LoadedRun:
-    """A run's verdict, story, operations and logs.
+    """A run's verdict, counterexample, operations and logs.
 
     Attributes:
         trouble: Why the history cannot be read; "" if it can.
@@ -43,10 +43,15 @@ class LoadedRun:
     """
 
     def __init__(
-        self, result: Result, story: Story, history: History | None, logs: Sequence[TimedLogLine], trouble: str = ""
+        self,
+        result: Result,
+        counterexample: Counterexample,
+        history: History | None,
+        logs: Sequence[TimedLogLine],
+        trouble: str = "",
     ) -> None:
         self.result = result
-        self.story = story
+        self.counterexample = counterexample
         self.logs = logs
         self.trouble = trouble
         self.operations = pair([]) if history is None else history.operations
@@ -56,11 +61,11 @@ class LoadedRun:
         self.end_ns = max(result.duration_ns, int((self.start_ns + self.took_ns).max(initial=1)))
         self.stop_ns = np.where(self.took_ns < 0, self.end_ns, self.start_ns + self.took_ns)
         self.error, self.errors = encode_errors(self.operations, np.arange(len(self.operations)))
-        examples = list_examples(story, list_anomalies(result))
+        examples = list_examples(counterexample, list_anomalies(result))
         self.examples = [self._locate(anomaly) for anomaly in examples]
         self.further = [
             LoadedAnomaly(kind.name, kind.guarantee, kind.sentence, find_rows(self.operations, kind.ops), culprit=None)
-            for kind in list_further_anomalies(story, examples)
+            for kind in list_further_anomalies(counterexample, examples)
         ]
         self.anomaly_rows = [row for anomaly in (*self.examples, *self.further) for row in anomaly.rows]
         self.example_of = {row: example for example in reversed(self.examples) for row in example.rows}

@@ -16,11 +16,11 @@ from splitbrain.archive.record import Record
 from splitbrain.archive.triage import STATES, Triage
 from splitbrain.base import plugin_files
 from splitbrain.base.words import format_count, format_number
+from splitbrain.reports.counterexample.calls import ClientCall, describe_call, label_call, read_call
+from splitbrain.reports.counterexample.logs import LINES_MAX
+from splitbrain.reports.counterexample.structure import LogLine
 from splitbrain.reports.html.index_page import format_night
 from splitbrain.reports.html.page import list_settings
-from splitbrain.reports.story.calls import ClientCall, describe_call, label_call, read_call
-from splitbrain.reports.story.logs import LINES_MAX
-from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.strength import list_blind_spots, list_shown
 from splitbrain.reports.summary import ROW_GLYPHS, format_fault_name, summarize_verdict
 from splitbrain.reports.text import format_duration, format_json, format_name, sanitize
@@ -184,19 +184,19 @@ def _make_run_item(record: Record, state: str) -> Item:
 # ── one run ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def list_story(run: LoadedRun) -> Tab:
+def list_counterexample(run: LoadedRun) -> Tab:
     """List the numbered moments, or what was checked if there are none. The cursor begins at the last log line."""
-    story = run.story
+    counterexample = run.counterexample
     ending = []
-    if conclusion := story.conclusion or story.summary:
+    if conclusion := counterexample.conclusion or counterexample.summary:
         ending.append(conclusion)
-    if story.explanation:
-        ending.append(story.explanation)
-    if story.why:
-        ending.append(f"Why: {story.why.text}")
+    if counterexample.explanation:
+        ending.append(counterexample.explanation)
+    if counterexample.why:
+        ending.append(f"Why: {counterexample.why.text}")
 
     items = []
-    for moment in story.moments:
+    for moment in counterexample.moments:
         details = [moment.text]
         if moment.log:
             details.append(f"{moment.log.file}, line {moment.log.line}: {moment.log.text}")
@@ -210,20 +210,20 @@ def list_story(run: LoadedRun) -> Tab:
         )
         items.append(item)
     items += [Item(f"{label:>9}  {text}", details=[text, *ending]) for label, text in _list_notes(run)]
-    tab = _make_tab(items, empty=story.headline)
+    tab = _make_tab(items, empty=counterexample.headline)
     tab.move(max((index for index, item in enumerate(items) if item.log), default=0))
     return tab
 
 
 def _list_notes(run: LoadedRun) -> list[tuple[str, str]]:
-    """Return the lines below the story's moments, as (label, text)."""
-    story = run.story
+    """Return the lines below the counterexample's moments, as (label, text)."""
+    counterexample = run.counterexample
     notes = [("why", text) for text in (run.result.reason, run.result.truncated) if text]
-    notes += [("found", group.text) for group in story.groups]
-    notes += [(ROW_GLYPHS[row.outcome].unicode, f"{row.guarantee}: {row.detail}") for row in story.guarantees]
-    if not story.moments:
+    notes += [("found", group.text) for group in counterexample.groups]
+    notes += [(ROW_GLYPHS[row.outcome].unicode, f"{row.guarantee}: {row.detail}") for row in counterexample.guarantees]
+    if not counterexample.moments:
         notes += [("shown", text) for text in list_shown(run.result)]
-        notes += [("untested", text) for text in (*story.untested, *list_blind_spots(run.result))]
+        notes += [("untested", text) for text in (*counterexample.untested, *list_blind_spots(run.result))]
     return notes
 
 
@@ -241,7 +241,7 @@ def list_findings(run: LoadedRun) -> Tab:
         examples_by_kind.setdefault(example.name, []).append(item)
 
     items = []
-    for group in run.story.groups:
+    for group in run.counterexample.groups:
         examples = examples_by_kind.get(group.name, [])
         details = [text for text in (group.text, group.cause, group.more) if text]
         details.append(f"{format_count(len(examples), 'example')} below")
@@ -302,8 +302,8 @@ def _describe_operation(run: LoadedRun, call: ClientCall) -> Iterator[str]:
 
 
 def list_logs(run: LoadedRun) -> Tab:
-    """List the logs of all servers on the clock of the history. A line of the story has its number in front."""
-    moments = {moment.log: moment for moment in run.story.moments}
+    """List the logs of all servers on the clock of the history. A line of the counterexample has its number in front."""
+    moments = {moment.log: moment for moment in run.counterexample.moments}
     items = []
     for line in run.logs:
         log = line.log
@@ -313,7 +313,7 @@ def list_logs(run: LoadedRun) -> Tab:
         if moment := moments.get(log):
             number = str(moment.number)
             style = BAD
-            details.append(f"Story: {moment.text}")
+            details.append(f"Counterexample: {moment.text}")
         text = f"{number} {_format_time(line.time_ns)}  {log.node:<4} {log.marked_text}"
         fields = {"n": log.node, "t": line.time_ns}
         items.append(Item(text, style=style, details=details, time_ns=line.time_ns, fields=fields))

@@ -13,7 +13,7 @@ from rich.text import Text
 from splitbrain.base.words import format_count
 from splitbrain.history.op import process_name
 from splitbrain.history.operations import FAIL, INFO, OK
-from splitbrain.reports.story.picture import NAME_PADDING, Axis, draw_window
+from splitbrain.reports.counterexample.picture import NAME_PADDING, Axis, draw_window
 from splitbrain.reports.text import format_moment, sanitize
 from splitbrain.reports.viewer.loaded import LoadedRun
 
@@ -55,8 +55,8 @@ class Viewport:
 
 
 def draw_nodes(run: LoadedRun, axis: Axis, limit: int) -> list[Text]:
-    """Draw up to `limit` nodes, and their faults. Nodes of the story are preferred."""
-    all_nodes = run.story.nodes
+    """Draw up to `limit` nodes, and their faults. Nodes of the counterexample are preferred."""
+    all_nodes = run.counterexample.nodes
     preferred = sorted(all_nodes, key=lambda row: not row.place)[:limit]
     lines = draw_window([row for row in all_nodes if row in preferred], axis, NAME_WIDTH)
     hidden_count = len(all_nodes) - len(preferred)

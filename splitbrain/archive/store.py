@@ -1,7 +1,7 @@
 """The store: one directory per run, written phase by phase, each file atomically.
 
     store/<system>-<workload>/<utc time>-<id>/
-        format  plan.json  history.jsonl  verdict.json  story.json  report.html  junit.xml  log.jsonl  nodes/<node>/…
+        format  plan.json  history.jsonl  verdict.json  counterexample.json  report.html  junit.xml  log.jsonl  nodes/<node>/…
         faults.json (what each kind of fault does)
         certificates/  product.json (version and image of a product)  clients.log (what client libraries logged)
     store/<system>-<workload>/latest and store/latest link to the newest.

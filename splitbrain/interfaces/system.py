@@ -120,7 +120,7 @@ class System:
         has_lease: Whether it has a second leader, which holds a lease and may be on another node. `cluster_status` then
             names that node, for the target "lease-holder".
         events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
-            Triggers wait for them, and reports show them (`reports/story/logs.py`).
+            Triggers wait for them, and reports show them (`reports/counterexample/logs.py`).
         kept_folders: Folders below `Node.data` that a run keeps beside the node's logs. Copying needs the programs
             sh, test, find, wc, dd and base64 on the node. They are not searched for crashes.
         options: The system's own options.

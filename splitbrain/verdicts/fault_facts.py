@@ -43,7 +43,7 @@ Damage = Literal["none", "while active", "while recovering", "until restarted", 
 
 
 class Verbs(msgspec.Struct, frozen=True):
-    """What a story says about the nodes of a fault.
+    """What a counterexample says about the nodes of a fault.
 
     Attributes:
         start: When it begins, for one node and for several, as in ("is killed", "are killed").
@@ -80,7 +80,7 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
             node, is reported as not promised.
         loses_unsynced: Whether its nodes lose power, and with it all data that they have not synced.
         noun: What one such fault is called, such as "power failure". Its plural ends in "s". Empty for "NAME fault".
-        verbs: What a story says about its nodes; null for the usual words of its effect.
+        verbs: What a counterexample says about its nodes; null for the usual words of its effect.
         family: How timelines draw it; null if that follows from its effect.
     """
 

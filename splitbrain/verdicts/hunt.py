@@ -33,7 +33,7 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         anomaly, signature, guarantee, sentence: As in `Anomaly`. A hunt may add a signature of its own.
         headline: What reports call the kind.
-        story_headline: The headline of that round's story.
+        counterexample_headline: The headline of that round's counterexample.
         promised: True if it breaks a declared promise; None if the system does not say.
         round: The number of that round, from 1.
         found_s: Seconds from the beginning of the hunt until that round was judged.
@@ -49,7 +49,7 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
     signature: str = ""
     guarantee: str
     headline: str
-    story_headline: str
+    counterexample_headline: str
     sentence: str
     promised: bool | None
     round: int
@@ -197,7 +197,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     def headline(self) -> str:
         """The result in a few words."""
         if self.findings:
-            return self.findings[0].story_headline
+            return self.findings[0].counterexample_headline
         if not self.rounds:
             return "No round ended, so nothing was tested"
         if self.outcome == "harness":

@@ -98,7 +98,7 @@ EVENTS = {
     "snapshot": r"snapshot",
     "up": r"^up as .* log ends at \((?P<end_generation>\d+), (?P<end_index>\d+)\)",
 }
-"""The log line of each event, for triggers and for the story of a run. reports/story/logs.py explains the groups."""
+"""The log line of each event, for triggers and for the counterexample of a run. reports/counterexample/logs.py explains the groups."""
 
 
 class LeaderFollower(System):

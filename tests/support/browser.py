@@ -33,7 +33,7 @@ NODES_Y = 76
 LANES_Y = 206
 """Where things lie on the canvas, in pixels from its top, in a run with five nodes."""
 OPERATIONS = 6000
-STORY_AT_S = 21.3
+SCRIPT_AT_S = 21.3
 
 
 def page_of(folder: Path, history: History, result: Result) -> Path:
@@ -189,8 +189,8 @@ Violation = tuple[Path, History, list[Anomaly]]
 
 def violation_in(folder: Path, operations: int, processes: int) -> Violation:
     """The page of a busy run with two anomalies: (page, history, anomalies)."""
-    story_at_ns = int(STORY_AT_S * SECOND)
-    history, invocations = spliced(busy_history(operations, processes=processes), stale_history(), story_at_ns)
+    script_at_ns = int(SCRIPT_AT_S * SECOND)
+    history, invocations = spliced(busy_history(operations, processes=processes), stale_history(), script_at_ns)
     anomalies = two_anomalies(history, invocations)
     plan = msgspec.to_builtins(Plan(on="docker", seed=8842, nemesis=("partition", "kill", "pause")))
     return page_of(folder, history, result_of(history, anomalies, plan=plan)), history, anomalies

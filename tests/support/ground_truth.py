@@ -171,7 +171,7 @@ def restamp_as_on_docker(run: Path, truth: Truth) -> None:
     verdict["plan"]["on"] = "docker"
     (run / "verdict.json").write_text(json.dumps(verdict))
     (run / "plan.json").write_text(json.dumps(verdict["plan"]))
-    (run / "story.json").unlink()
+    (run / "counterexample.json").unlink()
     show(run, "files")
 
 
@@ -205,14 +205,14 @@ def compare_json(run: Path, truth: Truth) -> None:
     reported = [(fault["kind"], fault["nodes"], fault["start_ns"], fault["stop_ns"]) for fault in verdict["faults"]]
     assert reported == [(fault.kind, fault.nodes, fault.start_ns, fault.healed_ns) for fault in truth.faults]
     findings = {finding["kind"]["name"]: (finding["count"], finding["at_least"]) for finding in verdict["findings"]}
-    story = json.loads((run / "story.json").read_text())
-    groups = {group["name"]: group for group in story.get("groups", ())}
+    counterexample = json.loads((run / "counterexample.json").read_text())
+    groups = {group["name"]: group for group in counterexample.get("groups", ())}
     for guarantee, reads in truth.stale.items():
         assert findings.get(guarantee, (0, False)) == (len(reads), False)
         density = Counter(dict(enumerate(groups.get(guarantee, {}).get("density", ()))))
         assert +density == _count_by_hundredth(reads, truth)
-    _compare_rows(" ".join(f"{row['guarantee']} {row['detail']}" for row in story["guarantees"]), truth)
-    _compare_leaders(story["nodes"], truth)
+    _compare_rows(" ".join(f"{row['guarantee']} {row['detail']}" for row in counterexample["guarantees"]), truth)
+    _compare_leaders(counterexample["nodes"], truth)
 
 
 def compare_html(run: Path, truth: Truth) -> None:

@@ -57,5 +57,5 @@ def without_measures(result: dict[str, Any]) -> dict[str, Any]:
         "verdict": {name: value for name, value in verdict.items() if name != "certificate"},
         "operations": {name: count for name, count in statistics["counts"].items() if name != "outages"},
         "faults": [(fault["fault"], fault["proven"], fault["evidence"]) for fault in result["faults"]],
-        "story": (result["story"]["headline"], result["story"]["summary"]),
+        "counterexample": (result["counterexample"]["headline"], result["counterexample"]["summary"]),
     }

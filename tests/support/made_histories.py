@@ -6,7 +6,7 @@ from splitbrain.history.op import NEMESIS, Op
 MS = 1_000_000
 
 
-class Story:
+class Script:
     """Builds a history whose events are a millisecond apart. An operation's method returns its invocation's index."""
 
     def __init__(self, **header):

@@ -25,7 +25,7 @@ from tests.support.made_evidence import build_evidence
 
 MS = 1_000_000
 SECOND = 1_000_000_000
-FIRST_STORY_PROCESS = 900
+FIRST_SCRIPT_PROCESS = 900
 FAULTS = (
     build_evidence(
         fault="partition-1",
@@ -148,7 +148,7 @@ STALE = (  # (process, f, value, from ms, to ms, how it ended)
     (9, "write", 8, 41_255, 41_290, "info"),
     (2, "read", 3, 41_310, 41_335, "ok"),
 )
-"""A small story: process 7 saw the new value, and later process 2 saw the old one again."""
+"""A small counterexample: process 7 saw the new value, and later process 2 saw the old one again."""
 
 
 def stale_history(value_of: Any = lambda value: value, key: Any = "k17") -> History:
@@ -248,15 +248,15 @@ def write_run(folder: Path, history: History, result: Result) -> Run:
     return run
 
 
-def spliced(history: History, story: History, at_ns: int) -> tuple[History, list[int]]:
-    """Insert `story` at `at_ns`, with new processes. Returns the history and the story's invocation indices."""
-    shift_ns = at_ns - (story.events[0].time or 0)
+def spliced(history: History, counterexample: History, at_ns: int) -> tuple[History, list[int]]:
+    """Insert `counterexample` at `at_ns`, with new processes. Returns the history and the counterexample's invocation indices."""
+    shift_ns = at_ns - (counterexample.events[0].time or 0)
     events = [(op.time or 0, rank, op) for rank, op in enumerate(history.events)]
-    for op in story.events:
+    for op in counterexample.events:
         time_ns = (op.time or 0) + shift_ns
-        moved = msgspec.structs.replace(op, time=time_ns, process=FIRST_STORY_PROCESS + int(op.process))
+        moved = msgspec.structs.replace(op, time=time_ns, process=FIRST_SCRIPT_PROCESS + int(op.process))
         events.append((time_ns, len(events), moved))
     ordered = in_order(events)
-    story_events = [op for op in ordered if isinstance(op.process, int) and op.process >= FIRST_STORY_PROCESS]
-    invocations = [op.index for op in story_events if op.type == "invoke"]
+    counterexample_events = [op for op in ordered if isinstance(op.process, int) and op.process >= FIRST_SCRIPT_PROCESS]
+    invocations = [op.index for op in counterexample_events if op.type == "invoke"]
     return History(history.header, ordered), invocations

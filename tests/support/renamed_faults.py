@@ -12,18 +12,18 @@ import pytest
 from splitbrain import execute, resolve
 from splitbrain.archive.store import Run
 from splitbrain.base import plugin_files
-from splitbrain.harness.publishing.stories import load_stored
+from splitbrain.harness.publishing.counterexamples import load_stored
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve_stored
 from splitbrain.randomness.streams import Streams
-from splitbrain.reports.story import build_story
-from splitbrain.reports.story.listing import list_run
+from splitbrain.reports.counterexample import build_counterexample
+from splitbrain.reports.counterexample.listing import list_run
 from splitbrain.reports.strength import list_untested
 from splitbrain.verdicts.fault_facts import FAULTS_FILE
 from splitbrain.verdicts.result import Result
 
 WEAK_STORE = {"nodes": 3, "seed": 2, "rate": 40.0, "time_limit_s": 3.0, "options": {"replication": "async"}}
-"""A short run in which a fail-over may lose writes, so that some faults lead to a story."""
+"""A short run in which a fail-over may lose writes, so that some faults lead to a counterexample."""
 DAMAGED_STORE = {"nemesis": ["corrupt"], "target": "all", "seed": 1, "rate": 40.0, "time_limit_s": 6.0}
 """A run in which a correct server refuses its damaged file, and exits."""
 
@@ -85,8 +85,8 @@ def _disguise(name: str) -> str:
 
 
 def _describe(run: Run, result: Result) -> str:
-    """Return the verdict, the story, the list of events and the limits of a run as one text."""
+    """Return the verdict, the counterexample, the list of events and the limits of a run as one text."""
     sources = load_stored(run, result).sources
-    parts: list[Any] = [result, build_story(result, sources), list_untested(result)]
+    parts: list[Any] = [result, build_counterexample(result, sources), list_untested(result)]
     text = msgspec.json.format(msgspec.json.encode(parts)).decode() + list_run(result, sources, None)
     return text.replace(str(run.path), "RUN")

@@ -22,7 +22,7 @@ def rename_kind(kind: AnomalyKind) -> AnomalyKind:
 
 
 def to_first_names(value: Any) -> Any:
-    """Return a result or a story as JSON data, in which all anomalies have their first names."""
+    """Return a result or a script as JSON data, in which all anomalies have their first names."""
     return msgspec.json.decode(msgspec.json.encode(value).replace(PREFIX.encode(), b""))
 
 

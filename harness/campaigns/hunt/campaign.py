@@ -46,7 +46,7 @@ from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import INCONCLUSIVE_CODE, CampaignResult, RunTally
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.publishing.records import read_story
+from splitbrain.harness.publishing.records import read_counterexample
 from splitbrain.harness.runs.promises import uses_data_folder
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Fields
@@ -458,7 +458,7 @@ class Hunt(Campaign):
     ) -> list[HuntFinding]:
         """Count the anomalies of a round, and return the ones of a new kind."""
         new_findings = []
-        story = None if result.run is None else read_story(result.run)
+        counterexample = None if result.run is None else read_counterexample(result.run)
         for broken in facts.broken:
             earlier = self.findings.get(broken.identity)
             if earlier is not None:
@@ -470,7 +470,7 @@ class Hunt(Campaign):
                 signature=broken.cause,
                 guarantee=broken.guarantee,
                 headline=broken.headline,
-                story_headline=broken.headline if story is None else story.headline,
+                counterexample_headline=broken.headline if counterexample is None else counterexample.headline,
                 sentence=broken.sentence,
                 promised=broken.promised,
                 round=case.number,
@@ -478,7 +478,7 @@ class Hunt(Campaign):
                 means=self._narrow_draw(case.draw, facts).describe(),
                 run=str(result.run.path),
                 plan=str(result.run.file("plan.json")),
-                tried=story.tried if story is not None and facts.recovery_limit_s else (),
+                tried=counterexample.tried if counterexample is not None and facts.recovery_limit_s else (),
             )
             self.findings[broken.identity] = finding
             self.plans[case.number] = case.find_plan(result)
@@ -592,11 +592,11 @@ def write_report(folder: Run, report: HuntReport) -> None:
     Raises:
         StoreError: They cannot be written.
     """
-    stories = {}
+    counterexamples = {}
     for finding in report.findings:
         run = finding.reduced or finding.run
-        story = read_story(Run(Path(run)))
-        if story is not None:
-            stories[run] = story
+        counterexample = read_counterexample(Run(Path(run)))
+        if counterexample is not None:
+            counterexamples[run] = counterexample
     folder.write("hunt.json", msgspec.json.format(msgspec.json.encode(report), indent=1))
-    folder.write(PAGE, render_hunt(report, stories))
+    folder.write(PAGE, render_hunt(report, counterexamples))

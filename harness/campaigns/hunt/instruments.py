@@ -47,7 +47,7 @@ class InstrumentCheck(NamedTuple):
     """What the repetitions showed.
 
     Attributes:
-        sentence: For the story; "" if the run had no instrument.
+        sentence: For the counterexample; "" if the run had no instrument.
         blames_tracer: Whether the finding is the tracer's doing.
     """
 

@@ -35,7 +35,7 @@ from splitbrain.history.op import ENDED_EARLY, INTERRUPTED, Op
 from splitbrain.history.profile import Profile, learn_profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import FileOperation, PlannedFault
-from splitbrain.reports.story.stored import EXPERIMENTS_FILE, ExperimentResults
+from splitbrain.reports.counterexample.stored import EXPERIMENTS_FILE, ExperimentResults
 from splitbrain.verdicts.hunt import NOT_PROMISED, NOT_RECOVERED, Column
 from splitbrain.verdicts.result import Gap, Result
 from splitbrain.verdicts.verdict import FAILED, Anomaly, name_finding

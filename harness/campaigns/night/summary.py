@@ -65,16 +65,16 @@ def _summarize_night(
     triaged = triage(index.read(store), read_marks(options.known), night)
     if night not in triaged.nights:  # it has no judged run, and must not show an earlier night's
         triaged = Triage()
-    stories = {}
+    counterexamples = {}
     for run in {finding.example.run for finding in triaged.of("new")}:
-        story = records.read_story(Run(store / run))
-        if story is not None:
-            stories[run] = story
+        counterexample = records.read_counterexample(Run(store / run))
+        if counterexample is not None:
+            counterexamples[run] = counterexample
     return NightSummary(
         night=night,
         triage=triaged,
         gaps=gaps,
-        stories=stories,
+        counterexamples=counterexamples,
         store=str(store),
         url=options.store_url,
         known=str(options.known),

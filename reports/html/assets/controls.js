@@ -70,7 +70,7 @@ function isForeignKey(event) {
 }
 
 function wireKeyboard(state, list) {
-  const sections = [...document.querySelectorAll("main section[id], #story")].filter(
+  const sections = [...document.querySelectorAll("main section[id], #counterexample")].filter(
     (section) => section.id !== "verdict",
   );
   addEventListener("keydown", (event) => {

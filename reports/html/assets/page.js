@@ -1,4 +1,4 @@
-// Starts the page: first the theme, the copy buttons and the story, and then the timeline, if there is one.
+// Starts the page: first the theme, the copy buttons and the counterexample, and then the timeline, if there is one.
 
 const THEMES = ["auto", "light", "dark"];
 let timeline = null;
@@ -55,9 +55,9 @@ matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () =>
   setTheme(document.documentElement.dataset.theme),
 );
 
-// When the reader points at a step of the story or at its number in the picture, both light up.
-for (const part of document.querySelectorAll(".story [data-n]")) {
-  const same = document.querySelectorAll(`.story [data-n="${part.dataset.n}"]`);
+// When the reader points at a step of the counterexample or at its number in the picture, both light up.
+for (const part of document.querySelectorAll(".counterexample [data-n]")) {
+  const same = document.querySelectorAll(`.counterexample [data-n="${part.dataset.n}"]`);
   part.addEventListener("pointerenter", () => same.forEach((element) => element.classList.add("on")));
   part.addEventListener("pointerleave", () => same.forEach((element) => element.classList.remove("on")));
 }

@@ -156,10 +156,10 @@ function addSelectionActions(state, actions) {
     state.anomaly = anomaly;
     actions.select(anomaly.row, false);
     actions.fit([...anomaly.rows, anomaly.row]);
-    // The story's example may retell an anomaly with other operations. Then it is not counted again.
+    // The counterexample's example may retell an anomaly with other operations. Then it is not counted again.
     const reported = model.anomalies.filter((candidate) => candidate.finding !== undefined);
     const position = reported.indexOf(anomaly);
-    const label = position < 0 ? "the story's example" : `example ${position + 1} of ${reported.length}`;
+    const label = position < 0 ? "the counterexample's example" : `example ${position + 1} of ${reported.length}`;
     if (byId("example")) byId("example").textContent = label;
   };
 

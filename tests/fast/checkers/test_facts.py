@@ -18,8 +18,8 @@ from splitbrain.harness.judging.judge import judge
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.reports.ci.junit import render_junit
+from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.reports.html import Content, render_html
-from splitbrain.reports.story import StorySources, build_story
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.states import find_level_states
 from splitbrain.verdicts.verdict import flatten_verdicts
@@ -83,15 +83,15 @@ def test_the_list_shows_the_role_cost_and_source_of_a_plugin(installed, capsys):
 def test_a_plugin_keeps_its_wording_and_ranking_after_it_is_uninstalled(installed, tmp_path, capsys):
     assert check_read_of(7, tmp_path, "--check", "linearizability,no-sevens", "--json") == 1
     printed = capsys.readouterr().out
-    assert json.loads(printed)["story"]["headline"] == "Sevens were read"
+    assert json.loads(printed)["counterexample"]["headline"] == "Sevens were read"
     installed.undo()
     result = msgspec.json.decode(printed, type=Result)
-    story = build_story(result, StorySources())
-    assert [group.text for group in story.groups] == [
+    counterexample = build_counterexample(result, CounterexampleSources())
+    assert [group.text for group in counterexample.groups] == [
         "1 read saw a 7",
         "at least 1 read shows a value that was never written",
     ]
-    assert "Sevens were read" in render_html(Content(result=result, story=story, trouble=""))
+    assert "Sevens were read" in render_html(Content(result=result, counterexample=counterexample, trouble=""))
 
 
 def test_a_plugin_names_what_held_and_the_models_that_it_can_judge(installed, tmp_path, capsys):
@@ -190,8 +190,8 @@ def structure_of(history, checkers):
     """Return everything about a result and its reports except the wording."""
     checkers = [adapt_to_event_order(checker, history.header) for checker in checkers]
     result = judge(history, checkers, Budget(), verify="all")
-    story = build_story(result, StorySources(history))
-    page = render_html(Content(result=result, story=story, history=history, trouble=""))
+    counterexample = build_counterexample(result, CounterexampleSources(history))
+    page = render_html(Content(result=result, counterexample=counterexample, history=history, trouble=""))
     page_without_scripts = re.sub(r"(?s)<script.*?</script>", "", page)
     return {
         "outcome": result.outcome,
@@ -199,13 +199,13 @@ def structure_of(history, checkers):
             (part.answer, part.role, part.guarantees, part.not_rechecked) for part in flatten_verdicts(result.verdicts)
         ],
         "levels": find_level_states(result.verdicts),
-        "headline": story.headline,
-        "groups": [replace(group, checker="") for group in story.groups],
-        "moments": story.moments,
-        "has a conclusion": bool(story.conclusion),
-        "rows": sorted(row.outcome for row in story.guarantees),
+        "headline": counterexample.headline,
+        "groups": [replace(group, checker="") for group in counterexample.groups],
+        "moments": counterexample.moments,
+        "has a conclusion": bool(counterexample.conclusion),
+        "rows": sorted(row.outcome for row in counterexample.guarantees),
         "page": re.findall(r"<(\w+)", page_without_scripts),
-        "junit": re.findall(rb"<(\w+)", render_junit(result, story)),
+        "junit": re.findall(rb"<(\w+)", render_junit(result, counterexample)),
     }
 
 

@@ -22,13 +22,13 @@ from tests.support.oracle.rechecked import verify
 OPEN = object()
 
 
-def history_of(story, initial=None):
+def history_of(counterexample, initial=None):
     """Build a sequential history from (process, f, argument, answer).
 
     The answer is a value, "info", "fail", or OPEN for an operation that never completes.
     """
     events = []
-    for process, f, argument, answer in story:
+    for process, f, argument, answer in counterexample:
         events.append(Op(index=len(events), process=process, type="invoke", f=f, value=argument))
         if answer is OPEN:
             continue
@@ -45,7 +45,7 @@ def judge(checker, history):
     return verdict
 
 
-# name: (checker, story, anomaly)
+# name: (checker, counterexample, anomaly)
 DAMAGE = {
     "lost": (FinalSet(), [(0, "add", 1, 1), (0, "add", 2, 2), (0, "read", None, [1])], "lost"),
     "all lost": (FinalSet(), [(0, "add", 1, 1), (0, "read", None, None)], "lost"),
@@ -84,9 +84,9 @@ DAMAGE = {
 }
 
 
-@pytest.mark.parametrize(("checker", "story", "name"), DAMAGE.values(), ids=DAMAGE)
-def test_damage_is_found_and_named(checker, story, name):
-    verdict = judge(checker, history_of(story))
+@pytest.mark.parametrize(("checker", "counterexample", "name"), DAMAGE.values(), ids=DAMAGE)
+def test_damage_is_found_and_named(checker, counterexample, name):
+    verdict = judge(checker, history_of(counterexample))
     assert verdict.answer == "invalid"
     assert {anomaly.name for anomaly in verdict.anomalies} == {name}
     assert verdict.counts["anomalies"] == 1
@@ -113,9 +113,9 @@ VALID = {
 }
 
 
-@pytest.mark.parametrize(("checker", "story"), VALID.values(), ids=VALID)
-def test_a_valid_history_passes(checker, story):
-    assert judge(checker, history_of(story)).answer == "valid"
+@pytest.mark.parametrize(("checker", "counterexample"), VALID.values(), ids=VALID)
+def test_a_valid_history_passes(checker, counterexample):
+    assert judge(checker, history_of(counterexample)).answer == "valid"
 
 
 @pytest.mark.parametrize("checker", [FinalSet(), UniqueIds(), CounterBounds(), Bank(), LongFork(), Comments()])
@@ -123,15 +123,15 @@ def test_an_empty_history_is_unknown(checker):
     assert judge(checker, history_of([])).answer == "unknown"
 
 
-def find_valid_story(checker):
-    """Return the first story in VALID for this kind of checker."""
-    return next(story for other, story in VALID.values() if other.info.name == checker.info.name)
+def find_valid_counterexample(checker):
+    """Return the first counterexample in VALID for this kind of checker."""
+    return next(counterexample for other, counterexample in VALID.values() if other.info.name == checker.info.name)
 
 
-@pytest.mark.parametrize(("checker", "story", "name"), DAMAGE.values(), ids=DAMAGE)
-def test_the_verifier_refuses_verdicts_that_the_history_does_not_support(checker, story, name):
-    history = history_of(story)
-    valid_history = history_of(find_valid_story(checker))
+@pytest.mark.parametrize(("checker", "counterexample", "name"), DAMAGE.values(), ids=DAMAGE)
+def test_the_verifier_refuses_verdicts_that_the_history_does_not_support(checker, counterexample, name):
+    history = history_of(counterexample)
+    valid_history = history_of(find_valid_counterexample(checker))
     verdict = judge(checker, history)
     forged = msgspec.structs.replace(
         verdict,
@@ -147,9 +147,9 @@ def test_the_verifier_refuses_verdicts_that_the_history_does_not_support(checker
 @pytest.mark.parametrize("checker", [FinalSet(), SetFull()])
 def test_every_lost_element_counts_even_if_the_whole_set_is_gone(checker):
     """A product answers null where a key is gone; after a fail-over, most losses look like that."""
-    story = [(0, "add", number, number) for number in range(10)]
-    three_left = history_of([*story, (1, "read", None, [0, 1, 2])])
-    none_left = history_of([*story, (1, "read", None, None)])
+    counterexample = [(0, "add", number, number) for number in range(10)]
+    three_left = history_of([*counterexample, (1, "read", None, [0, 1, 2])])
+    none_left = history_of([*counterexample, (1, "read", None, None)])
     for history, lost in ((three_left, 7), (none_left, 10)):
         verdict = judge(checker, history)
         assert verdict.summary == f"{lost} of 10 acknowledged elements were lost."
@@ -158,14 +158,14 @@ def test_every_lost_element_counts_even_if_the_whole_set_is_gone(checker):
 
 @pytest.mark.parametrize("checker", [FinalSet(), SetFull()])
 def test_an_element_that_no_successful_read_can_show_is_undecided(checker):
-    story = [(0, "add", 1, 1), (0, "read", None, [1]), (0, "add", 2, 2), (0, "read", None, "fail")]
-    verdict = judge(checker, history_of(story))
+    counterexample = [(0, "add", 1, 1), (0, "read", None, [1]), (0, "add", 2, 2), (0, "read", None, "fail")]
+    verdict = judge(checker, history_of(counterexample))
     assert verdict.answer == "unknown"
     assert "not read after" in verdict.reason or "no set was read after" in verdict.reason
 
 
 def test_a_set_counts_each_kind_of_damage_once():
-    story = [
+    counterexample = [
         (0, "add", 1, 1),
         (0, "add", 2, 2),
         (0, "add", 3, 3),
@@ -174,14 +174,14 @@ def test_a_set_counts_each_kind_of_damage_once():
         (0, "add", 4, 4),
         (0, "add", 5, "info"),
     ]
-    counts = judge(SetFull(), history_of(story)).counts
+    counts = judge(SetFull(), history_of(counterexample)).counts
     expected = {"lost": 1, "stale": 1, "duplicated": 1, "never_read": 1}
     assert {name: counts[name] for name in expected} == expected
 
 
 def test_a_null_dequeue_means_empty_and_an_indeterminate_enqueue_can_be_recovered():
-    story = [(0, "enqueue", 1, "info"), (1, "dequeue", None, 1), (1, "enqueue", 2, 2), (1, "dequeue", None, 2)]
-    counts = judge(ExactlyOnce(), history_of([*story, (1, "dequeue", None, None)])).counts
+    counterexample = [(0, "enqueue", 1, "info"), (1, "dequeue", None, 1), (1, "enqueue", 2, 2), (1, "dequeue", None, 2)]
+    counts = judge(ExactlyOnce(), history_of([*counterexample, (1, "dequeue", None, None)])).counts
     assert counts["recovered"] == 1
     assert counts["lost"] == 0
     lost = judge(ExactlyOnce(), history_of([(0, "enqueue", 1, 1), (1, "dequeue", None, None)]))

@@ -29,7 +29,7 @@ def test_a_constant_failure_is_counted_in_full_and_plotted_to_the_end(name, tmp_
     history.write_text("".join(f"{json.dumps(event)}\n" for event in events))
     assert main(["check", str(history), *options.split(), "--json"]) == 1
     result = json.loads(capsys.readouterr().out)
-    [group] = result["story"]["groups"]
+    [group] = result["counterexample"]["groups"]
     assert len(result["verdicts"][0]["anomalies"]) == 100
     assert (group["name"], group["count"], sum(group["density"])) == (name, COUNT, COUNT)
     assert group["density"][-1]

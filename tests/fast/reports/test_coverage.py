@@ -10,8 +10,8 @@ from rich.console import Console
 from splitbrain.history.circumstances import list_circumstances
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.ci.markdown import render_markdown
+from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.reports.html import Content, render_html
-from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.strength import list_untested
 from splitbrain.reports.terminal.coverage import (
     format_figures,
@@ -58,7 +58,7 @@ def render_terminal(result: Result, width: int, details: bool = False) -> str:
     """Return the printed verdict as one line, so that it does not matter where it wraps."""
     output = io.StringIO()
     console = Console(file=output, width=width)
-    print_verdict(result, build_story(result, StorySources()), console=console, details=details)
+    print_verdict(result, build_counterexample(result, CounterexampleSources()), console=console, details=details)
     return " ".join(output.getvalue().split())
 
 
@@ -79,7 +79,7 @@ def test_every_report_shows_coverage_gaps_and_figures() -> None:
     assert f"kill leader 3 steady; follower 1 recovering · never: {GAPS}" in terminal
     markdown = render_markdown(RESULT)
     junit = render_junit(RESULT).decode()
-    page = render_html(Content(RESULT, build_story(RESULT, StorySources())))
+    page = render_html(Content(RESULT, build_counterexample(RESULT, CounterexampleSources())))
     assert f"kill never: {GAPS}" in markdown
     assert "| leader; steady | 0.50 s | 1.25 s | 2.00 s | 40 % |" in markdown
     assert "No fault began during an election." in page
@@ -99,7 +99,7 @@ def test_a_run_without_faults_says_nothing_of_coverage() -> None:
     )
     assert "coverage" not in render_terminal(bare, width=200, details=True)
     assert "Coverage" not in render_markdown(bare)
-    assert 'id="coverage"' not in render_html(Content(bare, build_story(bare, StorySources())))
+    assert 'id="coverage"' not in render_html(Content(bare, build_counterexample(bare, CounterexampleSources())))
 
 
 def test_each_fault_that_never_happened_is_named_once() -> None:

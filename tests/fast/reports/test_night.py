@@ -10,10 +10,10 @@ from msgspec.structs import replace
 from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.archive.triage import triage
 from splitbrain.reports.ci.night import render_night_junit, render_night_markdown
+from splitbrain.reports.counterexample import Counterexample
+from splitbrain.reports.counterexample.structure import Moment
 from splitbrain.reports.html.night_page import render_night
 from splitbrain.reports.night import NightSummary
-from splitbrain.reports.story import Story
-from splitbrain.reports.story.structure import Moment
 
 
 def make_record(day: int, fault: str, *anomalies: str, promised: bool = True, decided: int = 1) -> Record:
@@ -37,8 +37,12 @@ def make_record(day: int, fault: str, *anomalies: str, promised: bool = True, de
 
 
 def summary(*records: Record) -> NightSummary:
-    story = Story(headline="", moments=(Moment(number=1, time_ns=5, form="fault", text="The power <fails>."),))
-    return NightSummary(night="2026-12-02", triage=triage(records), gaps=(), stories={"s/2-kill": story})
+    counterexample = Counterexample(
+        headline="", moments=(Moment(number=1, time_ns=5, form="fault", text="The power <fails>."),)
+    )
+    return NightSummary(
+        night="2026-12-02", triage=triage(records), gaps=(), counterexamples={"s/2-kill": counterexample}
+    )
 
 
 NEW = summary(

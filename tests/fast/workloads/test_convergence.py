@@ -8,10 +8,10 @@ from splitbrain import run_plan
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.eventual.checker import Eventual
 from splitbrain.history.op import FINAL_READS, NEMESIS
-from splitbrain.reports.story.build import StorySources, build_story
+from splitbrain.reports.counterexample.build import CounterexampleSources, build_counterexample
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from splitbrain.workloads.convergence import CONVERGE_S
-from tests.support.made_histories import Story
+from tests.support.made_histories import Counterexample
 from tests.support.oracle.rechecked import verify
 
 PLAN = {"promises": ["eventual"], "nodes": 1, "nemesis": [], "time_limit_s": 1, "rate": 60, "concurrency": 2, "seed": 1}
@@ -62,8 +62,8 @@ def test_a_change_that_never_shows_is_a_violation_that_names_the_option(run_lagg
     result, seconds = run_lagging(math.inf)
     assert result.outcome == "violation"
     assert seconds == pytest.approx(CONVERGE_S, abs=0.1)
-    story = build_story(result, StorySources())
-    assert "for 30 s: if reads may lag longer, raise --recovery-limit" in story.explanation
+    counterexample = build_counterexample(result, CounterexampleSources())
+    assert "for 30 s: if reads may lag longer, raise --recovery-limit" in counterexample.explanation
 
 
 @pytest.mark.parametrize(("lag_s", "limit_s", "outcome"), [(100, 120, "valid"), (8, 2, "violation")])
@@ -76,10 +76,10 @@ def test_the_limit_for_a_recovery_sets_the_time(run_lagging, lag_s, limit_s, out
 @pytest.mark.parametrize(("model", "empty", "full"), [("eventual-set", [], [1]), ("eventual-counter", 0, 1)])
 @pytest.mark.parametrize(("n1_catches_up", "answer"), [(True, "unknown"), (False, "invalid")])
 def test_a_node_that_no_longer_answers_may_have_caught_up(model, empty, full, end, n1_catches_up, answer):
-    story = Story(model=model)
-    story.event(0, "invoke", "add", 1)
-    story.event(0, "ok", "add", 1)
-    story.event(NEMESIS, "info", FINAL_READS)
+    counterexample = Counterexample(model=model)
+    counterexample.event(0, "invoke", "add", 1)
+    counterexample.event(0, "ok", "add", 1)
+    counterexample.event(NEMESIS, "info", FINAL_READS)
     reads = [
         ("n1", "ok", empty),
         ("n2", "ok", empty),
@@ -87,8 +87,8 @@ def test_a_node_that_no_longer_answers_may_have_caught_up(model, empty, full, en
         ("n2", end, None),
     ]
     for node, type_, value in reads:
-        story.event(0, "invoke", "read", node=node)
-        story.event(0, type_, "read", value)
-    verdict = Eventual().check(story.history(), Budget(60))
+        counterexample.event(0, "invoke", "read", node=node)
+        counterexample.event(0, type_, "read", value)
+    verdict = Eventual().check(counterexample.history(), Budget(60))
     assert verdict.answer == answer
-    assert verify(story.history(), verdict, Eventual()) == []
+    assert verify(counterexample.history(), verdict, Eventual()) == []

@@ -12,7 +12,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import MonotonicReads, ReadYourWrites
 from tests.support.long_histories import check_json, without_measures, write_registers
-from tests.support.made_histories import Story
+from tests.support.made_histories import Counterexample
 
 
 @pytest.fixture(scope="module")
@@ -42,13 +42,13 @@ def cluster() -> Iterator[Any]:
 
 def make_history():
     """Two keys; the read of the second misses a write of its own session."""
-    story = Story()
-    story.write(2, 7, (1, 7), key="j")
-    story.read(2, 7, (1, 7), key="j")
+    counterexample = Counterexample()
+    counterexample.write(2, 7, (1, 7), key="j")
+    counterexample.read(2, 7, (1, 7), key="j")
     for number in (1, 2, 3):
-        story.write(1, number, (1, number))
-    story.read(1, 2, (1, 2))
-    return story.history()
+        counterexample.write(1, number, (1, number))
+    counterexample.read(1, 2, (1, 2))
+    return counterexample.history()
 
 
 def test_several_checkers_run_on_its_workers(cluster):

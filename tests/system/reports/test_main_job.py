@@ -15,6 +15,6 @@ SHORT = "--on docker --nodes 3 --time-limit 15 --interval 2 --combine --seed 1"
 )
 def test_the_reports_show_what_happened(options, outcome, tmp_path):
     _, run = run_job(f"{MAIN_JOB} {SHORT} {options}", tmp_path)
-    rows = json.loads((run / "story.json").read_text())["guarantees"]
+    rows = json.loads((run / "counterexample.json").read_text())["guarantees"]
     assert [(row["guarantee"], row["outcome"]) for row in rows[:3]] == [(name, outcome) for name in GUARANTEES]
     compare_reports(run, read_truth(run))

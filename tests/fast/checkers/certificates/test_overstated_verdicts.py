@@ -12,7 +12,7 @@ from splitbrain.checkers.transactions.durability import DurableAppends
 from splitbrain.history import History
 from splitbrain.history.op import FINAL_READS, NEMESIS
 from splitbrain.verdicts.verdict import flatten_verdicts
-from tests.support.made_histories import Story
+from tests.support.made_histories import Script
 from tests.support.oracle.rechecked import verify
 
 
@@ -27,9 +27,9 @@ def check(checker, history):
     return verdict
 
 
-def run(story, process, f, argument, result, end="ok", key=None):
-    invoke = story.event(process, "invoke", f, argument, key=key)
-    story.event(process, end, f, result, key=key)
+def run(script, process, f, argument, result, end="ok", key=None):
+    invoke = script.event(process, "invoke", f, argument, key=key)
+    script.event(process, end, f, result, key=key)
     return invoke
 
 
@@ -46,11 +46,11 @@ def with_header(history, **fields):
 
 
 def own_write_is_missed():
-    story = Story()
-    story.write(1, 1)
-    story.write(0, 2)
-    story.read(0, 1)
-    return story.history()
+    script = Script()
+    script.write(1, 1)
+    script.write(0, 2)
+    script.read(0, 1)
+    return script.history()
 
 
 @pytest.mark.parametrize("guarantee", ["monotonic-reads", "write-order", "read-integrity"])
@@ -70,12 +70,12 @@ def test_real_time_proves_nothing_in_a_history_without_it():
 
 @pytest.mark.parametrize("versions", [(None, None), ((1, 1), (1, 2))])
 def test_a_cycle_that_needs_an_order_of_writes_does_not_refute_causal_consistency(versions):
-    story = Story()
-    story.write(0, 1, versions[0])
-    story.write(1, 2, versions[1])
-    story.read(0, 2, versions[1])
-    story.read(1, 1, versions[0])
-    history = story.history()
+    script = Script()
+    script.write(0, 1, versions[0])
+    script.write(1, 2, versions[1])
+    script.read(0, 2, versions[1])
+    script.read(1, 1, versions[0])
+    history = script.history()
     assert check(Causal(), history).answer == "valid"
     verdict = check(CausalConvergent(), history)
     anomaly = next(anomaly for part in flatten_verdicts([verdict]) for anomaly in part.anomalies)
@@ -100,37 +100,37 @@ POLL = ["poll"]
 GOT_7 = ["poll", {"a": [[0, 7]]}]
 
 
-def aborted_read(story):
-    run(story, 0, "send", [SEND_7], [SEND_7], end="fail")
-    run(story, 1, "poll", [POLL], [GOT_7])
+def aborted_read(script):
+    run(script, 0, "send", [SEND_7], [SEND_7], end="fail")
+    run(script, 1, "poll", [POLL], [GOT_7])
 
 
-def precommitted_read(story):
-    run(story, 0, "txn", [SEND_7, POLL], [["send", "a", [0, 7]], GOT_7])
+def precommitted_read(script):
+    run(script, 0, "txn", [SEND_7, POLL], [["send", "a", [0, 7]], GOT_7])
 
 
-def circular_read(story):
-    story.event(0, "invoke", "txn", [SEND_7, POLL])
-    story.event(1, "invoke", "txn", [SEND_8, POLL])
-    story.event(0, "ok", "txn", [["send", "a", [0, 7]], ["poll", {"a": [[1, 8]]}]])
-    story.event(1, "ok", "txn", [["send", "a", [1, 8]], GOT_7])
+def circular_read(script):
+    script.event(0, "invoke", "txn", [SEND_7, POLL])
+    script.event(1, "invoke", "txn", [SEND_8, POLL])
+    script.event(0, "ok", "txn", [["send", "a", [0, 7]], ["poll", {"a": [[1, 8]]}]])
+    script.event(1, "ok", "txn", [["send", "a", [1, 8]], GOT_7])
 
 
-def torn_transaction(story):
-    run(story, 0, "txn", [SEND_7, SEND_8], [SEND_7, SEND_8], end="info")
-    run(story, 1, "poll", [POLL], [GOT_7])
-    run(story, 1, "drain", ["a"], {"a": [[0, 7]]})
+def torn_transaction(script):
+    run(script, 0, "txn", [SEND_7, SEND_8], [SEND_7, SEND_8], end="info")
+    run(script, 1, "poll", [POLL], [GOT_7])
+    run(script, 1, "drain", ["a"], {"a": [[0, 7]]})
 
 
-def lost_write(story):
-    run(story, 0, "send", [SEND_7], [["send", "a", [0, 7]]])
-    run(story, 1, "drain", ["a"], {"a": []})
+def lost_write(script):
+    run(script, 0, "send", [SEND_7], [["send", "a", [0, 7]]])
+    run(script, 1, "drain", ["a"], {"a": []})
 
 
 def check_log(plant):
-    story = Story(model="kafka")
-    plant(story)
-    history = story.history()
+    script = Script(model="kafka")
+    plant(script)
+    history = script.history()
     verdict = check(LogConsistency(), history)
     assert [anomaly.name for anomaly in verdict.anomalies] == [plant.__name__.replace("_", "-")]
     return history, verdict
@@ -156,12 +156,12 @@ def test_a_relabelled_anomaly_of_a_log_is_refuted(plant, name):
 
 
 def write_skew():
-    story = Story(model="transactions")
-    story.event(0, "invoke", "txn", [["r", "x", None], ["append", "y", 1]])
-    story.event(1, "invoke", "txn", [["r", "y", None], ["append", "x", 1]])
-    story.event(0, "ok", "txn", [["r", "x", []], ["append", "y", 1]])
-    story.event(1, "ok", "txn", [["r", "y", []], ["append", "x", 1]])
-    return story.history()
+    script = Script(model="transactions")
+    script.event(0, "invoke", "txn", [["r", "x", None], ["append", "y", 1]])
+    script.event(1, "invoke", "txn", [["r", "y", None], ["append", "x", 1]])
+    script.event(0, "ok", "txn", [["r", "x", []], ["append", "y", 1]])
+    script.event(1, "ok", "txn", [["r", "y", []], ["append", "x", 1]])
+    return script.history()
 
 
 def test_a_cycle_refutes_no_weaker_level_than_its_certificate():
@@ -183,19 +183,19 @@ def test_an_order_shows_only_the_level_of_its_certificate():
 
 
 def test_a_dequeue_that_found_nothing_invented_nothing():
-    story = Story(model="queue")
-    run(story, 0, "dequeue", None, 5)
-    empty = run(story, 0, "dequeue", None, None)
-    history = story.history()
+    script = Script(model="queue")
+    run(script, 0, "dequeue", None, 5)
+    empty = run(script, 0, "dequeue", None, None)
+    history = script.history()
     verdict = check(load("exactly-once"), history)
     assert verify(history, relabel(verdict, certificate={"dequeue": empty}))
 
 
 def test_missing_versions_do_not_show_durability():
-    story = Story()
-    story.write(0, 1)
-    story.read(0, 1)
-    history = story.history()
+    script = Script()
+    script.write(0, 1)
+    script.read(0, 1)
+    history = script.history()
     verdict = check(load("durability"), history)
     entries = [entry | {"by": "versions"} for entry in verdict.certificate["keys"]]
     [problem] = verify(history, replace(verdict, certificate={"keys": entries}))
@@ -203,27 +203,27 @@ def test_missing_versions_do_not_show_durability():
 
 
 def invented_element():
-    story = Story(model="set")
-    run(story, 0, "add", 1, 1)
-    story.event(NEMESIS, "info", FINAL_READS)
-    run(story, 0, "read", None, [1, 2])
-    return load("eventual"), story.history()
+    script = Script(model="set")
+    run(script, 0, "add", 1, 1)
+    script.event(NEMESIS, "info", FINAL_READS)
+    run(script, 0, "read", None, [1, 2])
+    return load("eventual"), script.history()
 
 
 def lost_append():
-    story = Story(model="transactions")
-    run(story, 0, "txn", [["append", "x", 1]], [["append", "x", 1]])
-    story.event(NEMESIS, "info", FINAL_READS)
-    run(story, 0, "txn", [["r", "x", None]], [["r", "x", []]])
-    return DurableAppends(), story.history()
+    script = Script(model="transactions")
+    run(script, 0, "txn", [["append", "x", 1]], [["append", "x", 1]])
+    script.event(NEMESIS, "info", FINAL_READS)
+    run(script, 0, "txn", [["r", "x", None]], [["r", "x", []]])
+    return DurableAppends(), script.history()
 
 
 def stale_read():
-    story = Story()
-    story.write(0, 1)
-    story.write(0, 2)
-    story.read(1, 1)
-    return Staleness(k_max=1), story.history()
+    script = Script()
+    script.write(0, 1)
+    script.write(0, 2)
+    script.read(1, 1)
+    return Staleness(k_max=1), script.history()
 
 
 @pytest.mark.parametrize("build", [invented_element, lost_append, stale_read])

@@ -8,17 +8,17 @@ import pytest
 from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.models.collections import QUEUE, STACK
 from splitbrain.verdicts.verdict import Verdict
-from tests.support.made_histories import Story
+from tests.support.made_histories import Script
 
 
 def record_concurrent_calls(model, calls, initial):
     """Return a history in which all calls overlap. Call number n begins at event n."""
-    story = Story(model=model.name, initial=initial)
+    script = Script(model=model.name, initial=initial)
     for process, (f, argument, _) in enumerate(calls):
-        story.event(process, "invoke", f, argument)
+        script.event(process, "invoke", f, argument)
     for process, (f, _, result) in enumerate(calls):
-        story.event(process, "ok", f, result)
-    return story.history()
+        script.event(process, "ok", f, result)
+    return script.history()
 
 
 def confirms(model, history, order):

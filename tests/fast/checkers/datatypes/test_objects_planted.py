@@ -1,7 +1,7 @@
 """Planted mistakes of counters, queues, locks, lists and sets are found, explained and verified.
 
-A story is a list of sequential operations; one that overlaps others is split into ("begin", ...) and ("end", ...).
-The twin of a story differs from it in one answer, and is valid.
+A counterexample is a list of sequential operations; one that overlaps others is split into ("begin", ...) and ("end",
+...). The twin of a counterexample differs from it in one answer, and is valid.
 """
 
 from typing import NamedTuple
@@ -18,7 +18,7 @@ from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.oracle.rechecked import verify
 
 
-def history_of(story, initial=None):
+def history_of(counterexample, initial=None):
     """Build a history from (process, f, argument, answer). The answer is a value, "info", or ("fail", error)."""
     events = []
 
@@ -33,7 +33,7 @@ def history_of(story, initial=None):
         else:
             emit(process, "ok", f, answer)
 
-    for entry in story:
+    for entry in counterexample:
         match entry:
             case ("begin", process, f, argument):
                 emit(process, "invoke", f, argument)
@@ -99,7 +99,7 @@ NO_LEADER = ("fail", "no-leader")
 
 class PlantedObjectAnomaly(NamedTuple):
     checker: object
-    story: list[tuple]
+    counterexample: list[tuple]
     wrong_entry: int
     correction: tuple  # replaces the wrong entry in the valid twin
     anomaly: str
@@ -110,7 +110,7 @@ class PlantedObjectAnomaly(NamedTuple):
 PLANTED = {
     "two increments to one": PlantedObjectAnomaly(
         checker=LinearizableCounter(),
-        story=[increment(0, 1), increment(1, 1)],
+        counterexample=[increment(0, 1), increment(1, 1)],
         wrong_entry=1,
         correction=increment(1, 2),
         anomaly="lost-increment",
@@ -119,7 +119,7 @@ PLANTED = {
     ),
     "counter read stale": PlantedObjectAnomaly(
         checker=LinearizableCounter(),
-        story=[increment(0, 1), increment(1, 2), read(0, 1)],
+        counterexample=[increment(0, 1), increment(1, 2), read(0, 1)],
         wrong_entry=2,
         correction=read(0, 2),
         anomaly="stale-read",
@@ -128,7 +128,7 @@ PLANTED = {
     ),
     "counter never seen": PlantedObjectAnomaly(
         checker=LinearizableCounter(),
-        story=[increment(0, 1), read(1, None)],
+        counterexample=[increment(0, 1), read(1, None)],
         wrong_entry=1,
         correction=read(1, 1),
         anomaly="stale-read",
@@ -137,7 +137,7 @@ PLANTED = {
     ),
     "counted twice": PlantedObjectAnomaly(
         checker=LinearizableCounter(),
-        story=[increment(0, "info"), increment(1, 3)],
+        counterexample=[increment(0, "info"), increment(1, 3)],
         wrong_entry=1,
         correction=increment(1, 2),
         anomaly="counted-twice",
@@ -146,7 +146,7 @@ PLANTED = {
     ),
     "counted before it began": PlantedObjectAnomaly(
         checker=LinearizableCounter(),
-        story=[increment(0, 2), increment(1, "info")],
+        counterexample=[increment(0, 2), increment(1, "info")],
         wrong_entry=0,
         correction=increment(0, 1),
         anomaly="counted-twice",
@@ -155,7 +155,7 @@ PLANTED = {
     ),
     "element lost": PlantedObjectAnomaly(
         checker=ExactlyOnce(),
-        story=[enqueue(0, 5), dequeue(1, EMPTY)],
+        counterexample=[enqueue(0, 5), dequeue(1, EMPTY)],
         wrong_entry=1,
         correction=dequeue(1, 5),
         anomaly="lost-element",
@@ -164,7 +164,7 @@ PLANTED = {
     ),
     "one of two lost": PlantedObjectAnomaly(
         checker=ExactlyOnce(),
-        story=[enqueue(0, 5), enqueue(0, 6), dequeue(1, "info"), dequeue(2, EMPTY)],
+        counterexample=[enqueue(0, 5), enqueue(0, 6), dequeue(1, "info"), dequeue(2, EMPTY)],
         wrong_entry=1,
         correction=enqueue(0, 6, NO_LEADER),
         anomaly="lost-element",
@@ -173,7 +173,7 @@ PLANTED = {
     ),
     "element twice": PlantedObjectAnomaly(
         checker=ExactlyOnce(),
-        story=[enqueue(0, 5), dequeue(1, 5), dequeue(2, 5)],
+        counterexample=[enqueue(0, 5), dequeue(1, 5), dequeue(2, 5)],
         wrong_entry=2,
         correction=dequeue(2, EMPTY),
         anomaly="duplicate-element",
@@ -182,7 +182,7 @@ PLANTED = {
     ),
     "element invented": PlantedObjectAnomaly(
         checker=ExactlyOnce(),
-        story=[dequeue(1, 5)],
+        counterexample=[dequeue(1, 5)],
         wrong_entry=0,
         correction=dequeue(1, EMPTY),
         anomaly="invented-element",
@@ -191,7 +191,7 @@ PLANTED = {
     ),
     "failed element": PlantedObjectAnomaly(
         checker=ExactlyOnce(),
-        story=[enqueue(0, 5, NO_LEADER), dequeue(1, 5)],
+        counterexample=[enqueue(0, 5, NO_LEADER), dequeue(1, 5)],
         wrong_entry=0,
         correction=enqueue(0, 5),
         anomaly="invented-element",
@@ -200,7 +200,7 @@ PLANTED = {
     ),
     "token again": PlantedObjectAnomaly(
         checker=FencedLock(),
-        story=[acquire(0, 3), release(0, 3), acquire(1, 3), release(1, 4, "info")],
+        counterexample=[acquire(0, 3), release(0, 3), acquire(1, 3), release(1, 4, "info")],
         wrong_entry=2,
         correction=acquire(1, 4),
         anomaly="token-repeated",
@@ -209,7 +209,7 @@ PLANTED = {
     ),
     "token went back": PlantedObjectAnomaly(
         checker=FencedLock(),
-        story=[acquire(0, 9), release(0, 9), acquire(1, 4)],
+        counterexample=[acquire(0, 9), release(0, 9), acquire(1, 4)],
         wrong_entry=2,
         correction=acquire(1, 10),
         anomaly="token-went-back",
@@ -218,7 +218,7 @@ PLANTED = {
     ),
     "released before acquired": PlantedObjectAnomaly(
         checker=FencedLock(),
-        story=[release(1, 3), acquire(0, 3)],
+        counterexample=[release(1, 3), acquire(0, 3)],
         wrong_entry=0,
         correction=release(1, 3, NOT_HOLDER),
         anomaly="token-went-back",
@@ -227,7 +227,7 @@ PLANTED = {
     ),
     "never released": PlantedObjectAnomaly(
         checker=FencedLock(),
-        story=[acquire(0, 3), acquire(1, 4)],
+        counterexample=[acquire(0, 3), acquire(1, 4)],
         wrong_entry=1,
         correction=acquire(1, HELD),
         anomaly="two-holders",
@@ -236,7 +236,7 @@ PLANTED = {
     ),
     "released too late": PlantedObjectAnomaly(
         checker=FencedLock(),
-        story=[acquire(0, 3), acquire(1, 4), release(0, 3)],
+        counterexample=[acquire(0, 3), acquire(1, 4), release(0, 3)],
         wrong_entry=1,
         correction=acquire(1, HELD),
         anomaly="two-holders",
@@ -245,7 +245,7 @@ PLANTED = {
     ),
     "released twice": PlantedObjectAnomaly(
         checker=FencedLock(),
-        story=[acquire(0, 3), release(0, 3), acquire(1, 4), release(0, 3)],
+        counterexample=[acquire(0, 3), release(0, 3), acquire(1, 4), release(0, 3)],
         wrong_entry=3,
         correction=release(0, 3, NOT_HOLDER),
         anomaly="released-twice",
@@ -254,7 +254,7 @@ PLANTED = {
     ),
     "released by a stranger": PlantedObjectAnomaly(
         checker=FencedLock(),
-        story=[acquire(0, 3), release(1, 2)],
+        counterexample=[acquire(0, 3), release(1, 2)],
         wrong_entry=1,
         correction=release(1, 2, NOT_HOLDER),
         anomaly="released-by-stranger",
@@ -263,7 +263,7 @@ PLANTED = {
     ),
     "free but refused": PlantedObjectAnomaly(
         checker=FencedLock(),
-        story=[acquire(0, HELD)],
+        counterexample=[acquire(0, HELD)],
         wrong_entry=0,
         correction=acquire(0, 1),
         anomaly="refused-a-free-lock",
@@ -272,7 +272,7 @@ PLANTED = {
     ),
     "free between two": PlantedObjectAnomaly(
         checker=FencedLock(),
-        story=[acquire(0, 1), release(0, 1), acquire(1, HELD), acquire(2, 2)],
+        counterexample=[acquire(0, 1), release(0, 1), acquire(1, HELD), acquire(2, 2)],
         wrong_entry=2,
         correction=acquire(1, NO_LEADER),
         anomaly="refused-a-free-lock",
@@ -281,7 +281,7 @@ PLANTED = {
     ),
     "holder refused": PlantedObjectAnomaly(
         checker=FencedLock(),
-        story=[acquire(0, 1), release(0, 1, NOT_HOLDER)],
+        counterexample=[acquire(0, 1), release(0, 1, NOT_HOLDER)],
         wrong_entry=1,
         correction=release(0, 1),
         anomaly="refused-its-holder",
@@ -290,7 +290,7 @@ PLANTED = {
     ),
     "append lost": PlantedObjectAnomaly(
         checker=AppendOnly(),
-        story=[append(0, 1), read(1, [])],
+        counterexample=[append(0, 1), read(1, [])],
         wrong_entry=1,
         correction=read(1, [1]),
         anomaly="lost-element",
@@ -299,7 +299,7 @@ PLANTED = {
     ),
     "append read stale": PlantedObjectAnomaly(
         checker=AppendOnly(),
-        story=[append(0, 1), read(1, None), read(1, [1])],
+        counterexample=[append(0, 1), read(1, None), read(1, [1])],
         wrong_entry=1,
         correction=read(1, [1]),
         anomaly="stale-read",
@@ -308,7 +308,7 @@ PLANTED = {
     ),
     "append twice": PlantedObjectAnomaly(
         checker=AppendOnly(),
-        story=[append(0, 1), read(1, [1, 1])],
+        counterexample=[append(0, 1), read(1, [1, 1])],
         wrong_entry=1,
         correction=read(1, [1]),
         anomaly="duplicate-element",
@@ -317,7 +317,7 @@ PLANTED = {
     ),
     "append a third time": PlantedObjectAnomaly(
         checker=AppendOnly(),
-        story=[append(0, 1), append(0, 1), read(1, [1, 1, 1])],
+        counterexample=[append(0, 1), append(0, 1), read(1, [1, 1, 1])],
         wrong_entry=2,
         correction=read(1, [1, 1]),
         anomaly="duplicate-element",
@@ -326,7 +326,7 @@ PLANTED = {
     ),
     "appends of one element swapped": PlantedObjectAnomaly(
         checker=AppendOnly(),
-        story=[append(0, 1), append(0, 2), append(0, 1), read(1, [1, 1, 2])],
+        counterexample=[append(0, 1), append(0, 2), append(0, 1), read(1, [1, 1, 2])],
         wrong_entry=3,
         correction=read(1, [1, 2, 1]),
         anomaly="non-linearizable",
@@ -335,7 +335,7 @@ PLANTED = {
     ),
     "an increment by two missing": PlantedObjectAnomaly(
         checker=LinearizableCounter(),
-        story=[increment(0, 2, by=2), increment(0, 4, by=3)],
+        counterexample=[increment(0, 2, by=2), increment(0, 4, by=3)],
         wrong_entry=1,
         correction=increment(0, 5, by=3),
         anomaly="lost-increment",
@@ -344,7 +344,7 @@ PLANTED = {
     ),
     "two increments at the same number": PlantedObjectAnomaly(
         checker=LinearizableCounter(),
-        story=[("begin", 0, "increment", 2), increment(1, 3, by=3), ("end", 0, "increment", 2, 2)],
+        counterexample=[("begin", 0, "increment", 2), increment(1, 3, by=3), ("end", 0, "increment", 2, 2)],
         wrong_entry=2,
         correction=("end", 0, "increment", 2, 5),
         anomaly="non-linearizable",
@@ -353,7 +353,7 @@ PLANTED = {
     ),
     "append invented": PlantedObjectAnomaly(
         checker=AppendOnly(),
-        story=[read(1, [7])],
+        counterexample=[read(1, [7])],
         wrong_entry=0,
         correction=read(1, []),
         anomaly="garbage-read",
@@ -362,7 +362,7 @@ PLANTED = {
     ),
     "append aborted": PlantedObjectAnomaly(
         checker=AppendOnly(),
-        story=[append(0, 7, NO_LEADER), read(1, [7])],
+        counterexample=[append(0, 7, NO_LEADER), read(1, [7])],
         wrong_entry=0,
         correction=append(0, 7, "info"),
         anomaly="aborted-read",
@@ -371,7 +371,7 @@ PLANTED = {
     ),
     "append foreseen": PlantedObjectAnomaly(
         checker=AppendOnly(),
-        story=[read(1, [7]), append(0, 7), read(1, [7])],
+        counterexample=[read(1, [7]), append(0, 7), read(1, [7])],
         wrong_entry=0,
         correction=read(1, []),
         anomaly="read-from-the-future",
@@ -380,7 +380,7 @@ PLANTED = {
     ),
     "lists disagree": PlantedObjectAnomaly(
         checker=AppendOnly(),
-        story=[("begin", 0, "append", 1), ("begin", 1, "append", 2), read(2, [1]), read(3, [2])],
+        counterexample=[("begin", 0, "append", 1), ("begin", 1, "append", 2), read(2, [1]), read(3, [2])],
         wrong_entry=3,
         correction=read(3, [1]),
         anomaly="incomparable-reads",
@@ -389,7 +389,7 @@ PLANTED = {
     ),
     "appends swapped": PlantedObjectAnomaly(
         checker=AppendOnly(),
-        story=[append(0, 1), append(1, 2), read(2, [2, 1])],
+        counterexample=[append(0, 1), append(1, 2), read(2, [2, 1])],
         wrong_entry=2,
         correction=read(2, [1, 2]),
         anomaly="reordered",
@@ -398,7 +398,7 @@ PLANTED = {
     ),
     "add lost": PlantedObjectAnomaly(
         checker=SetFull(),
-        story=[add(0, 1), read(1, [])],
+        counterexample=[add(0, 1), read(1, [])],
         wrong_entry=1,
         correction=read(1, [1]),
         anomaly="lost-element",
@@ -407,7 +407,7 @@ PLANTED = {
     ),
     "an add in vain": PlantedObjectAnomaly(
         checker=SetFull(),
-        story=[add(0, 1, False), read(1, [1])],
+        counterexample=[add(0, 1, False), read(1, [1])],
         wrong_entry=0,
         correction=add(0, 1, True),
         anomaly="wrong-answer",
@@ -416,7 +416,7 @@ PLANTED = {
     ),
     "new twice": PlantedObjectAnomaly(
         checker=SetFull(),
-        story=[add(0, 1, True), add(1, 1, True), read(2, [1])],
+        counterexample=[add(0, 1, True), add(1, 1, True), read(2, [1])],
         wrong_entry=1,
         correction=add(1, 1, False),
         anomaly="wrong-answer",
@@ -425,7 +425,7 @@ PLANTED = {
     ),
     "new too late": PlantedObjectAnomaly(
         checker=SetFull(),
-        story=[add(0, 1), add(1, 1, True), read(2, [1])],
+        counterexample=[add(0, 1), add(1, 1, True), read(2, [1])],
         wrong_entry=1,
         correction=add(1, 1),
         anomaly="wrong-answer",
@@ -434,7 +434,13 @@ PLANTED = {
     ),
     "adds swapped": PlantedObjectAnomaly(
         checker=SetFull(),
-        story=[("begin", 2, "read", None), add(0, 1), add(1, 2), ("end", 2, "read", None, [2]), read(3, [1, 2])],
+        counterexample=[
+            ("begin", 2, "read", None),
+            add(0, 1),
+            add(1, 2),
+            ("end", 2, "read", None, [2]),
+            read(3, [1, 2]),
+        ],
         wrong_entry=3,
         correction=("end", 2, "read", None, [1]),
         anomaly="reordered",
@@ -447,15 +453,15 @@ PLANTED = {
 def build_histories(name):
     """Return the history with the planted anomaly, and its valid twin."""
     case = PLANTED[name]
-    corrected = list(case.story)
+    corrected = list(case.counterexample)
     corrected[case.wrong_entry] = case.correction
-    return history_of(case.story), history_of(corrected)
+    return history_of(case.counterexample), history_of(corrected)
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_planted_mistake_gets_a_small_witness_and_an_explanation(name):
     case = PLANTED[name]
-    verdict = judge(case.checker, history_of(case.story))
+    verdict = judge(case.checker, history_of(case.counterexample))
     assert verdict.answer == "invalid"
     by_name = {anomaly.name: anomaly for anomaly in verdict.anomalies}
     anomaly = by_name[case.anomaly]
@@ -538,8 +544,8 @@ UNDECIDED = {
 
 @pytest.mark.parametrize("name", UNDECIDED)
 def test_an_undecidable_history_is_unknown_with_a_reason(name):
-    checker, story, reason = UNDECIDED[name]
-    verdict = judge(checker, history_of(story))
+    checker, counterexample, reason = UNDECIDED[name]
+    verdict = judge(checker, history_of(counterexample))
     assert verdict.answer == "unknown"
     assert reason in verdict.reason
 
@@ -556,7 +562,7 @@ def test_an_element_that_was_there_at_first_is_not_new():
 
 
 @pytest.mark.parametrize(
-    ("checker", "story"),
+    ("checker", "counterexample"),
     [
         (LinearizableCounter(), [increment(0, 1)]),
         (ExactlyOnce(), [enqueue(0, 1), dequeue(0, 1)]),
@@ -565,9 +571,9 @@ def test_an_element_that_was_there_at_first_is_not_new():
         (SetFull(), [add(0, 1)]),
     ],
 )
-def test_the_verdict_is_unknown_if_the_budget_is_spent(checker, story):
+def test_the_verdict_is_unknown_if_the_budget_is_spent(checker, counterexample):
     ticks = iter(range(0, 100_000_000_000, 10_000_000_000))  # 10 s pass between two readings of the clock
-    verdict = checker.check(history_of(story), Budget(1, now_ns=lambda: next(ticks)))
+    verdict = checker.check(history_of(counterexample), Budget(1, now_ns=lambda: next(ticks)))
     assert verdict.answer == "unknown"
     assert ("time ran out" if isinstance(checker, ExactlyOnce) else "budget of 1 s was spent") in verdict.reason
 
@@ -579,13 +585,13 @@ def test_a_counter_may_start_anywhere():
 
 @pytest.mark.parametrize("checker", [LinearizableCounter(), Linearizability("counter")])
 def test_the_verdict_on_sums_of_fractions_is_unknown(checker):
-    for story, initial in (
+    for counterexample, initial in (
         ([add(0, 0.1), add(0, 0.2)], 0),
         ([add(0, 0.1), increment(0, 0.3, by=0.2)], 0),
         ([add(0, 0.1), increment(0, 1.1)], 0),
         ([add(0, 1)], 0.1),
     ):
-        verdict = judge(checker, history_of([*story, read(1, 0.3)], initial))
+        verdict = judge(checker, history_of([*counterexample, read(1, 0.3)], initial))
         assert verdict.answer == "unknown"
         assert any(word in verdict.reason for word in ("fractions", "whole number")), verdict.reason
 
@@ -599,6 +605,6 @@ def test_a_counter_with_fractions_does_not_hide_a_violation_on_another_key():
 
 
 def test_increments_by_other_amounts_are_held_to_their_bounds():
-    story = [increment(0, 5, by=5), increment(1, "info", by=-2), read(2, 6)]
-    [anomaly] = judge(LinearizableCounter(), history_of(story)).anomalies
+    counterexample = [increment(0, 5, by=5), increment(1, "info", by=-2), read(2, 6)]
+    [anomaly] = judge(LinearizableCounter(), history_of(counterexample)).anomalies
     assert "at least 3 and at most 5" in anomaly.sentence

@@ -1,7 +1,7 @@
 """Planted violations of queues, stacks, sets, locks and counters are found, explained and verified.
 
-A story is a list of (process, f, argument, answer), and each operation ends before the next begins. An operation that
-overlaps others is split into ("begin", ...) and ("end", ...).
+A counterexample is a list of (process, f, argument, answer), and each operation ends before the next begins. An
+operation that overlaps others is split into ("begin", ...) and ("end", ...).
 """
 
 from random import Random
@@ -20,7 +20,7 @@ from tests.support.comparisons.structures import FAST_RULES
 from tests.support.oracle.rechecked import verify
 
 
-def history_of(story, initial=None):
+def history_of(counterexample, initial=None):
     """The answer is a value, "info", or ("fail", error)."""
     events = []
 
@@ -35,7 +35,7 @@ def history_of(story, initial=None):
         else:
             emit(process, "ok", f, answer)
 
-    for entry in story:
+    for entry in counterexample:
         match entry:
             case ("begin", process, f, argument):
                 emit(process, "invoke", f, argument)
@@ -48,8 +48,8 @@ def history_of(story, initial=None):
     return History(Header(initial=initial), events)
 
 
-def judge(model, story, initial=None):
-    history = history_of(story, initial)
+def judge(model, counterexample, initial=None):
+    history = history_of(counterexample, initial)
     verdict = Linearizability(model).check(history, Budget(10))
     assert verify(history, verdict, Linearizability(model)) == []
     assert verdict.counts["keys_searched"] == 0
@@ -79,7 +79,7 @@ def pop(process, answer):
     return (process, "pop", None, answer)
 
 
-# name: (model, story, anomaly, size of the witness, explanation)
+# name: (model, counterexample, anomaly, size of the witness, explanation)
 VIOLATIONS = {
     "overtaken": (
         "queue",
@@ -241,9 +241,11 @@ VIOLATIONS = {
 }
 
 
-@pytest.mark.parametrize(("model", "story", "name", "witness_size", "sentence"), VIOLATIONS.values(), ids=VIOLATIONS)
-def test_a_violation_gets_a_small_witness_and_an_explanation(model, story, name, witness_size, sentence):
-    verdict = judge(model, story)
+@pytest.mark.parametrize(
+    ("model", "counterexample", "name", "witness_size", "sentence"), VIOLATIONS.values(), ids=VIOLATIONS
+)
+def test_a_violation_gets_a_small_witness_and_an_explanation(model, counterexample, name, witness_size, sentence):
+    verdict = judge(model, counterexample)
     assert verdict.answer == "invalid"
     [anomaly] = verdict.anomalies
     assert anomaly.name == name
@@ -293,9 +295,9 @@ VALID = {
 }
 
 
-@pytest.mark.parametrize(("model", "story"), VALID.values(), ids=VALID)
-def test_a_linearizable_history_is_valid(model, story):
-    assert judge(model, story).answer == "valid"
+@pytest.mark.parametrize(("model", "counterexample"), VALID.values(), ids=VALID)
+def test_a_linearizable_history_is_valid(model, counterexample):
+    assert judge(model, counterexample).answer == "valid"
 
 
 NEEDS_SEARCH = {
@@ -308,9 +310,9 @@ NEEDS_SEARCH = {
 }
 
 
-@pytest.mark.parametrize(("model", "story"), NEEDS_SEARCH.values(), ids=NEEDS_SEARCH)
-def test_a_fast_rule_says_why_a_search_is_needed(model, story):
-    decision = FAST_RULES[model](list(iterate_calls(history_of(story))), None)
+@pytest.mark.parametrize(("model", "counterexample"), NEEDS_SEARCH.values(), ids=NEEDS_SEARCH)
+def test_a_fast_rule_says_why_a_search_is_needed(model, counterexample):
+    decision = FAST_RULES[model](list(iterate_calls(history_of(counterexample))), None)
     assert decision.inapplicable
     assert not decision.anomalies
 
@@ -335,19 +337,19 @@ def test_the_verifier_refuses_an_incomplete_or_wrong_order():
         assert verify(history, forged), order
 
 
-def make_long_story(model, random, length):
+def make_long_counterexample(model, random, length):
     """Eight clients use a correct object. Each operation takes effect at its response."""
     put, take = ("enqueue", "dequeue") if model == "queue" else ("push", "pop")
     elements = []
     running = {}
-    story = []
+    counterexample = []
     number = 0
-    while len(story) < length:
+    while len(counterexample) < length:
         process = random.randrange(8)
         if process not in running:
             number += 1
             running[process] = (put, number) if random.random() < 0.55 else (take, None)
-            story.append(("begin", process, *running[process]))
+            counterexample.append(("begin", process, *running[process]))
             continue
         f, argument = running.pop(process)
         if f == put:
@@ -359,29 +361,29 @@ def make_long_story(model, random, length):
             answer = elements.pop(0)
         else:
             answer = elements.pop()
-        story.append(("end", process, f, argument, answer))
-    return story
+        counterexample.append(("end", process, f, argument, answer))
+    return counterexample
 
 
 @pytest.mark.parametrize("model", ["queue", "stack"])
 def test_long_histories_are_judged_and_confirmed(model):
     random = Random(5)
-    story = make_long_story(model, random, 6_000)
-    assert judge(model, story).answer == "valid"
+    counterexample = make_long_counterexample(model, random, 6_000)
+    assert judge(model, counterexample).answer == "valid"
 
     # Swap the answers of two removals that are far apart.
     removals = []
-    for position, entry in enumerate(story):
+    for position, entry in enumerate(counterexample):
         match entry:
             case ("end", _, "dequeue" | "pop", _, answer) if answer is not None:
                 removals.append(position)
     first = removals[len(removals) // 2]
     second = removals[len(removals) // 2 + 300]
-    *first_call, first_answer = story[first]
-    *second_call, second_answer = story[second]
-    story[first] = (*first_call, second_answer)
-    story[second] = (*second_call, first_answer)
+    *first_call, first_answer = counterexample[first]
+    *second_call, second_answer = counterexample[second]
+    counterexample[first] = (*first_call, second_answer)
+    counterexample[second] = (*second_call, first_answer)
 
-    verdict = judge(model, story)
+    verdict = judge(model, counterexample)
     assert verdict.answer == "invalid"
     assert len(verdict.anomalies[0].ops) <= 6

@@ -7,32 +7,32 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.history.op import FINAL_READS, NEMESIS, READS_CUT
 from splitbrain.verdicts.verdict import Anomaly, Verdict
-from tests.support.made_histories import Story
+from tests.support.made_histories import Script
 from tests.support.oracle.rechecked import verify
 
 
-def judge(story, truncated=""):
-    history = story.history(truncated)
+def judge(script, truncated=""):
+    history = script.history(truncated)
     verdict = Durability().check(history, Budget(10))
     assert verify(history, verdict) == []
     return verdict
 
 
-def find_lost_writes(story):
+def find_lost_writes(script):
     """Return the index of each write that the checker calls lost."""
-    verdict = judge(story)
+    verdict = judge(script)
     expected = "invalid" if verdict.anomalies else "valid"
     assert verdict.answer == expected, verdict.reason
     return [anomaly.ops[0] for anomaly in verdict.anomalies]
 
 
 def test_an_acknowledged_write_that_no_final_read_shows_is_lost():
-    story = Story()
-    story.write(1, 12, (1, 4))
-    write = story.write(4, 17, (1, 9), key="k")
-    story.wait(3)
-    finals = [story.read(1, 12, (1, 4), node="n1"), story.read(2, 12, (1, 4), node="n2")]
-    verdict = judge(story)
+    script = Script()
+    script.write(1, 12, (1, 4))
+    write = script.write(4, 17, (1, 9), key="k")
+    script.wait(3)
+    finals = [script.read(1, 12, (1, 4), node="n1"), script.read(2, 12, (1, 4), node="n2")]
+    verdict = judge(script)
     (anomaly,) = verdict.anomalies
     assert anomaly.name == "lost-write"
     assert anomaly.guarantee == "durability"
@@ -58,233 +58,233 @@ def test_an_acknowledged_write_that_no_final_read_shows_is_lost():
 
 
 def test_a_write_is_not_lost_if_one_final_read_shows_it():
-    story = Story()
-    story.write(1, 12, (1, 4))
-    story.write(4, 17, (1, 9))
-    story.read(1, 12, (1, 4))
-    story.read(2, 17, (1, 9))
-    assert find_lost_writes(story) == []
+    script = Script()
+    script.write(1, 12, (1, 4))
+    script.write(4, 17, (1, 9))
+    script.read(1, 12, (1, 4))
+    script.read(2, 17, (1, 9))
+    assert find_lost_writes(script) == []
 
 
 def test_an_overwritten_write_is_not_lost():
-    story = Story()
-    story.write(4, 17, (1, 9))
-    story.write(4, 23, (2, 1))
-    story.read(1, 23, (2, 1))
-    assert find_lost_writes(story) == []
+    script = Script()
+    script.write(4, 17, (1, 9))
+    script.write(4, 23, (2, 1))
+    script.read(1, 23, (2, 1))
+    assert find_lost_writes(script) == []
 
 
 def test_without_versions_a_write_after_what_is_shown_is_lost():
-    story = Story()
-    story.write(1, 12)
-    write = story.write(4, 17)
-    story.read(1, 12)
-    assert find_lost_writes(story) == [write]
+    script = Script()
+    script.write(1, 12)
+    write = script.write(4, 17)
+    script.read(1, 12)
+    assert find_lost_writes(script) == [write]
 
 
 def test_without_versions_concurrent_writes_explain_each_other():
-    story = Story()
-    story.event(1, "invoke", "write", 12)
-    story.write(4, 17)
-    story.event(1, "ok", "write", 12)
-    story.read(1, 12)
-    assert find_lost_writes(story) == []
+    script = Script()
+    script.event(1, "invoke", "write", 12)
+    script.write(4, 17)
+    script.event(1, "ok", "write", 12)
+    script.read(1, 12)
+    assert find_lost_writes(script) == []
 
 
 def test_a_value_read_before_a_write_began_is_older_than_that_write():
-    story = Story()
-    story.write(1, 12, end="info")
-    story.read(2, 12)
-    write = story.write(4, 17)
-    story.read(2, 12)
-    assert find_lost_writes(story) == [write]
+    script = Script()
+    script.write(1, 12, end="info")
+    script.read(2, 12)
+    write = script.write(4, 17)
+    script.read(2, 12)
+    assert find_lost_writes(script) == [write]
 
 
 def test_an_indeterminate_write_may_have_come_last():
-    story = Story()
-    story.write(1, 12, end="info")
-    story.write(4, 17)
-    story.read(2, 12)
-    assert find_lost_writes(story) == []
+    script = Script()
+    script.write(1, 12, end="info")
+    script.write(4, 17)
+    script.read(2, 12)
+    assert find_lost_writes(script) == []
 
 
 def test_an_indeterminate_write_cannot_be_lost():
-    story = Story()
-    story.write(1, 12, end="info")
-    story.write(1, 13, end="fail")
-    story.read(2, None)
-    assert judge(story).anomalies == ()
+    script = Script()
+    script.write(1, 12, end="info")
+    script.write(1, 13, end="fail")
+    script.read(2, None)
+    assert judge(script).anomalies == ()
 
 
 def test_the_initial_value_came_before_every_write():
-    story = Story(initial=0)
-    write = story.write(1, 12)
-    story.read(2, 0)
-    assert find_lost_writes(story) == [write]
+    script = Script(initial=0)
+    write = script.write(1, 12)
+    script.read(2, 0)
+    assert find_lost_writes(script) == [write]
 
 
 def test_a_write_is_lost_if_the_final_reads_return_only_garbage():
-    story = Story()
-    write = story.write(1, 12)
-    story.read(2, 99)
-    (anomaly,) = judge(story).anomalies
+    script = Script()
+    write = script.write(1, 12)
+    script.read(2, 99)
+    (anomaly,) = judge(script).anomalies
     assert (anomaly.name, anomaly.ops[0]) == ("garbage-read", write)
     assert "values that nobody wrote, such as 99" in anomaly.sentence
 
 
 def test_a_final_read_of_garbage_hides_no_loss():
-    story = Story()
-    story.write(1, 12)
-    write = story.write(1, 17)
-    story.read(2, 99)
-    story.read(2, 12)
-    assert [(anomaly.name, anomaly.ops[0]) for anomaly in judge(story).anomalies] == [("lost-write", write)]
+    script = Script()
+    script.write(1, 12)
+    write = script.write(1, 17)
+    script.read(2, 99)
+    script.read(2, 12)
+    assert [(anomaly.name, anomaly.ops[0]) for anomaly in judge(script).anomalies] == [("lost-write", write)]
 
 
 def test_a_value_written_twice_may_come_from_either_write():
-    story = Story()
-    story.write(1, 5)
-    story.event(2, "invoke", "write", 5)
-    story.write(1, 7)
-    story.event(2, "ok", "write", 5)
-    story.read(3, 5)
-    assert find_lost_writes(story) == []
+    script = Script()
+    script.write(1, 5)
+    script.event(2, "invoke", "write", 5)
+    script.write(1, 7)
+    script.event(2, "ok", "write", 5)
+    script.read(3, 5)
+    assert find_lost_writes(script) == []
 
 
 def test_versions_tell_apart_writes_of_one_value():
-    story = Story()
-    story.write(1, 5, (1, 1))
-    concurrent = story.event(2, "invoke", "write", 5)
-    write = story.write(1, 7, (1, 2))
-    story.event(2, "ok", "write", 5, version=(1, 3))
-    story.read(3, 5, (1, 1))
-    assert find_lost_writes(story) == [concurrent, write]
+    script = Script()
+    script.write(1, 5, (1, 1))
+    concurrent = script.event(2, "invoke", "write", 5)
+    write = script.write(1, 7, (1, 2))
+    script.event(2, "ok", "write", 5, version=(1, 3))
+    script.read(3, 5, (1, 1))
+    assert find_lost_writes(script) == [concurrent, write]
 
 
 def test_versions_against_real_time_are_not_believed():
-    story = Story()
-    story.write(1, 12, (2, 1))
-    concurrent = story.event(2, "invoke", "write", 9)
-    write = story.write(4, 17, (1, 30))
-    story.event(2, "ok", "write", 9, version=(1, 31))
-    story.read(1, 12, (2, 1))
-    assert find_lost_writes(story) == [concurrent, write]
-    assert {anomaly.certificate["by"] for anomaly in judge(story).anomalies} == {"real-time"}
+    script = Script()
+    script.write(1, 12, (2, 1))
+    concurrent = script.event(2, "invoke", "write", 9)
+    write = script.write(4, 17, (1, 30))
+    script.event(2, "ok", "write", 9, version=(1, 31))
+    script.read(1, 12, (2, 1))
+    assert find_lost_writes(script) == [concurrent, write]
+    assert {anomaly.certificate["by"] for anomaly in judge(script).anomalies} == {"real-time"}
 
 
 def test_a_value_that_a_cas_observed_is_older_than_later_writes():
-    story = Story()
-    story.event(1, "invoke", "write", 1)
-    story.cas(2, 1, 2, (1, 39))
-    story.write(2, 3, (1, 50))
-    story.event(1, "ok", "write", 1, version=(1, 53))
-    story.read(3, 3, (1, 50))
-    assert find_lost_writes(story) == []
+    script = Script()
+    script.event(1, "invoke", "write", 1)
+    script.cas(2, 1, 2, (1, 39))
+    script.write(2, 3, (1, 50))
+    script.event(1, "ok", "write", 1, version=(1, 53))
+    script.read(3, 3, (1, 50))
+    assert find_lost_writes(script) == []
 
 
 def test_a_lost_cas_is_a_lost_write():
-    story = Story(model="cas-register", fail_cas="returned")
-    story.write(1, 12, (1, 4))
-    cas = story.cas(2, 12, 17, (1, 9))
-    story.cas(3, 99, 100, (1, 9), "fail", current=[17])
-    story.read(1, 12, (1, 4))
-    assert find_lost_writes(story) == [cas]
+    script = Script(model="cas-register", fail_cas="returned")
+    script.write(1, 12, (1, 4))
+    cas = script.cas(2, 12, 17, (1, 9))
+    script.cas(3, 99, 100, (1, 9), "fail", current=[17])
+    script.read(1, 12, (1, 4))
+    assert find_lost_writes(script) == [cas]
 
 
 def test_reads_while_writes_go_on_are_not_final():
-    story = Story()
-    story.write(1, 12)
-    story.write(4, 17)
-    story.read(1, 12)
-    story.write(1, 3, key="other")
-    story.read(1, 17)
-    story.read(1, 3, key="other")
-    assert find_lost_writes(story) == []
+    script = Script()
+    script.write(1, 12)
+    script.write(4, 17)
+    script.read(1, 12)
+    script.write(1, 3, key="other")
+    script.read(1, 17)
+    script.read(1, 3, key="other")
+    assert find_lost_writes(script) == []
 
 
 def test_reads_before_the_last_fault_was_lifted_are_not_final():
-    story = Story()
-    story.fault("start")
-    story.write(1, 12)
-    story.write(4, 17)
-    story.read(1, 12)
-    story.fault("stop")
-    verdict = judge(story)
+    script = Script()
+    script.fault("start")
+    script.write(1, 12)
+    script.write(4, 17)
+    script.read(1, 12)
+    script.fault("stop")
+    verdict = judge(script)
     assert verdict.answer == "unknown"
     assert verdict.reason == "1 of 1 keys were never read after the last write and the last fault."
 
 
 def test_a_fault_that_was_never_lifted_leaves_no_final_read():
-    story = Story()
-    story.write(4, 17)
-    story.fault("start")
-    story.read(1, None)
-    assert judge(story).reason == "the fault partition-1 was never lifted, so no read is final."
+    script = Script()
+    script.write(4, 17)
+    script.fault("start")
+    script.read(1, None)
+    assert judge(script).reason == "the fault partition-1 was never lifted, so no read is final."
 
 
 def test_the_tail_of_a_run_that_was_cut_off_is_not_final():
-    story = Story()
-    story.write(1, 3, key="other")
-    story.write(4, 17)
-    story.read(1, None)
-    assert judge(story).reason == "1 of 2 keys were never read after the last write and the last fault."
-    story.read(1, 3, key="other")
-    assert judge(story, truncated="cut off").reason.startswith("the history was cut off")
+    script = Script()
+    script.write(1, 3, key="other")
+    script.write(4, 17)
+    script.read(1, None)
+    assert judge(script).reason == "1 of 2 keys were never read after the last write and the last fault."
+    script.read(1, 3, key="other")
+    assert judge(script, truncated="cut off").reason.startswith("the history was cut off")
 
 
 def test_a_key_whose_final_reads_fail_is_undecided():
-    story = Story()
-    story.write(1, 3, key="other")
-    story.write(4, 17)
-    story.read(1, 3, key="other")
-    story.read(1, None, end="fail")
-    verdict = judge(story)
+    script = Script()
+    script.write(1, 3, key="other")
+    script.write(4, 17)
+    script.read(1, 3, key="other")
+    script.read(1, None, end="fail")
+    verdict = judge(script)
     assert verdict.answer == "unknown"
     assert verdict.reason == "no final read of k succeeded; keys decided, with nothing lost: 1 of 2."
 
 
 def test_a_lost_write_counts_although_another_key_is_undecided():
-    story = Story()
-    write = story.write(1, 3, key="other")
-    story.write(4, 17)
-    story.read(1, None, key="other")
-    story.read(1, None, end="fail")
-    assert find_lost_writes(story) == [write]
+    script = Script()
+    write = script.write(1, 3, key="other")
+    script.write(4, 17)
+    script.read(1, None, key="other")
+    script.read(1, None, end="fail")
+    assert find_lost_writes(script) == [write]
 
 
 def test_a_history_without_writes_does_not_show_durability():
-    story = Story()
-    story.read(1, None)
-    assert judge(story).reason == "no write was acknowledged."
+    script = Script()
+    script.read(1, None)
+    assert judge(script).reason == "no write was acknowledged."
 
 
 def test_a_spent_budget_leaves_the_rest_undecided():
-    story = Story()
-    story.write(1, 3)
-    story.read(1, 3)
+    script = Script()
+    script.write(1, 3)
+    script.read(1, 3)
     spent = Budget(1.0, now_ns=lambda: 2_000_000_000, started_ns=0)
-    assert Durability().check(story.history(), spent).reason.startswith("the time ran out after 0 of 1 keys")
+    assert Durability().check(script.history(), spent).reason.startswith("the time ran out after 0 of 1 keys")
 
 
 def test_a_hundred_lost_writes_are_reported_and_all_are_counted():
-    story = Story()
+    script = Script()
     for value in range(150):
-        story.write(1, value, (1, value + 1))
-    story.read(1, None, (0, 0))
-    verdict = judge(story)
+        script.write(1, value, (1, value + 1))
+    script.read(1, None, (0, 0))
+    verdict = judge(script)
     assert len(verdict.anomalies) == 100
     assert verdict.counts["anomalies"] == 150
 
 
 @pytest.mark.parametrize("by", ["versions", "real-time"])
 def test_the_verifier_refuses_a_false_loss(by):
-    story = Story()
-    first = story.write(1, 12, (1, 4))
-    write = story.write(4, 17, (1, 9))
-    early = story.read(1, 12, (1, 4))
-    indeterminate = story.write(2, 30, end="info")
-    final = story.read(1, 17, (1, 9))
-    history = story.history()
+    script = Script()
+    first = script.write(1, 12, (1, 4))
+    write = script.write(4, 17, (1, 9))
+    early = script.read(1, 12, (1, 4))
+    indeterminate = script.write(2, 30, end="info")
+    final = script.read(1, 17, (1, 9))
+    history = script.history()
 
     def problems(**certificate):
         anomaly = Anomaly(
@@ -299,12 +299,12 @@ def test_the_verifier_refuses_a_false_loss(by):
 
 
 def test_the_verifier_refuses_a_valid_verdict_that_its_final_read_does_not_support():
-    story = Story()
-    story.write(1, 12, (1, 4))
-    story.write(4, 17, (1, 9))
-    old = story.read(1, 12, (1, 4))
-    story.read(1, 17, (1, 9))
-    history = story.history()
+    script = Script()
+    script.write(1, 12, (1, 4))
+    script.write(4, 17, (1, 9))
+    old = script.read(1, 12, (1, 4))
+    script.read(1, 17, (1, 9))
+    history = script.history()
     verdict = Durability().check(history, Budget(10))
     entry = {**verdict.certificate["keys"][0], "final": old}
     forged = msgspec.structs.replace(verdict, certificate={"keys": [entry]})
@@ -313,18 +313,18 @@ def test_the_verifier_refuses_a_valid_verdict_that_its_final_read_does_not_suppo
 
 
 def test_the_number_of_lost_writes_is_a_lower_bound_if_a_write_was_overwritten():
-    story = Story()
-    story.write(1, 1)
-    story.write(1, 2)
-    story.write(1, 3)
-    story.read(1, 2)
-    verdict = judge(story)
+    script = Script()
+    script.write(1, 1)
+    script.write(1, 2)
+    script.write(1, 3)
+    script.read(1, 2)
+    verdict = judge(script)
     assert verdict.counts["lost_is_lower_bound"] == 1
     assert verdict.summary == "At least 1 of 3 acknowledged writes were lost; 1 was verified."
 
 
 def judge_miss_by(node, *, seen_later=False, other_key_lags=False, fails_over=False, forwards=False):
-    """Judge a story in which n1 acknowledges 1 and 2, then `node` returns 1, and then 3 overwrites the key.
+    """Judge a script in which n1 acknowledges 1 and 2, then `node` returns 1, and then 3 overwrites the key.
 
     Args:
         node: The node that misses the write of 2.
@@ -333,27 +333,27 @@ def judge_miss_by(node, *, seen_later=False, other_key_lags=False, fails_over=Fa
         fails_over: That node acknowledges a write before its read, so it is the new leader.
         forwards: All three nodes acknowledge writes at the start.
     """
-    story = Story()
+    script = Script()
     if forwards:
         for number in range(12):
-            story.write(1, 100 + number, node=f"n{1 + number % 3}")
-    story.write(1, 1, node="n1")
-    story.write(1, 2, node="n1")
+            script.write(1, 100 + number, node=f"n{1 + number % 3}")
+    script.write(1, 1, node="n1")
+    script.write(1, 2, node="n1")
     other_value = None
     if other_key_lags:
         other_value = 7
-        story.write(1, other_value, key="other", node="n1")
-        story.read(2, None, key="other", node="n3")
+        script.write(1, other_value, key="other", node="n1")
+        script.read(2, None, key="other", node="n3")
     if fails_over:
         other_value = 8
-        story.write(1, other_value, key="other", node=node)
-    story.read(2, 1, node=node)
+        script.write(1, other_value, key="other", node=node)
+    script.read(2, 1, node=node)
     if seen_later:
-        story.read(2, 2, node=node)
-    story.write(1, 3, node="n1")
-    story.read(2, 3, node="n1")
-    story.read(2, other_value, key="other", node="n1")
-    return judge(story)
+        script.read(2, 2, node=node)
+    script.write(1, 3, node="n1")
+    script.read(2, 3, node="n1")
+    script.read(2, other_value, key="other", node="n1")
+    return judge(script)
 
 
 @pytest.mark.parametrize("node", ["n1", "n2", None])
@@ -372,14 +372,14 @@ def test_where_followers_are_known_to_lag_only_a_miss_of_the_leader_counts():
 
 @pytest.mark.parametrize(("applied", "answer"), [((1, 1), "valid"), ((2, 3), "unknown")])
 def test_a_follower_that_says_it_is_behind_has_only_lagged(applied, answer):
-    story = Story()
-    story.write(1, 1, (1, 1), node="n1")
-    story.write(1, 2, (1, 2), node="n1")
-    story.event(2, "invoke", "read")
-    story.event(2, "ok", "read", 1, version=(1, 1), applied=applied, node="n2")
-    story.write(1, 3, (2, 4), node="n1")
-    story.read(2, 3, (2, 4), node="n1")
-    assert judge(story).answer == answer
+    script = Script()
+    script.write(1, 1, (1, 1), node="n1")
+    script.write(1, 2, (1, 2), node="n1")
+    script.event(2, "invoke", "read")
+    script.event(2, "ok", "read", 1, version=(1, 1), applied=applied, node="n2")
+    script.write(1, 3, (2, 4), node="n1")
+    script.read(2, 3, (2, 4), node="n1")
+    assert judge(script).answer == answer
 
 
 def test_where_every_node_takes_writes_an_acknowledgement_shows_no_leader():
@@ -392,25 +392,25 @@ def test_a_miss_of_a_new_leader_counts():
 
 
 def test_a_compare_and_set_that_replaces_an_older_value_misses_a_write():
-    story = Story(model="cas-register")
-    story.write(1, 1)
-    story.write(1, 2)
-    story.cas(2, 1, 3)
-    story.read(2, 3)
-    assert judge(story).counts["missed_writes"] == 1
+    script = Script(model="cas-register")
+    script.write(1, 1)
+    script.write(1, 2)
+    script.cas(2, 1, 3)
+    script.read(2, 3)
+    assert judge(script).counts["missed_writes"] == 1
 
 
 def judge_partial_read_back(*reads, cut):
     """Two write-once keys, a and b, and these final reads of a."""
-    story = Story()
-    story.write(1, 1, key="a")
-    story.write(1, 2, key="b")
-    story.event(NEMESIS, "info", FINAL_READS)
+    script = Script()
+    script.write(1, 1, key="a")
+    script.write(1, 2, key="b")
+    script.event(NEMESIS, "info", FINAL_READS)
     for value in reads:
-        story.read(1, value, key="a")
+        script.read(1, value, key="a")
     if cut:
-        story.event(NEMESIS, "info", READS_CUT)
-    return judge(story)
+        script.event(NEMESIS, "info", READS_CUT)
+    return judge(script)
 
 
 def test_writes_that_there_was_no_time_to_read_back_count_as_not_verified():

@@ -126,9 +126,9 @@ def test_a_stale_read_is_named_with_the_write_that_it_missed() -> None:
 def test_a_write_that_reappears_may_be_the_retry_of_a_client() -> None:
     """If somebody sees the newer value afterwards, the write was not applied again: then the read was stale."""
     retried = "Either that read was stale, or the write of 1 was applied again, as when a client retries by itself."
-    story = operation(0, "write", 1) + operation(1, "write", 2) + operation(2, "read", 2)
-    assert only_anomaly(story + operation(2, "read", 1)).sentence.endswith(retried)
-    assert retried not in only_anomaly(story + operation(2, "read", 1) + operation(2, "read", 2)).sentence
+    script = operation(0, "write", 1) + operation(1, "write", 2) + operation(2, "read", 2)
+    assert only_anomaly(script + operation(2, "read", 1)).sentence.endswith(retried)
+    assert retried not in only_anomaly(script + operation(2, "read", 1) + operation(2, "read", 2)).sentence
     assert retried not in only_anomaly(operation(1, "write", 2) + operation(2, "read", None)).sentence
 
 

@@ -16,7 +16,7 @@ from splitbrain.checkers.sessions import (
     WritesFollowReads,
 )
 from splitbrain.verdicts.verdict import flatten_verdicts
-from tests.support.made_histories import Story
+from tests.support.made_histories import Script
 from tests.support.oracle.rechecked import verify
 
 RYW = ReadYourWrites()
@@ -26,20 +26,20 @@ WFR = WritesFollowReads()
 ANY_TIME = Sessions(definition=Definition("convergent"))
 
 
-def judge(checker, story):
-    history = story.history()
+def judge(checker, script):
+    history = script.history()
     verdict = checker.check(history, Budget(10))
     assert verify(history, verdict) == []
     return verdict
 
 
-def story_with_writes(*values, versions=(), **header):
-    """Start a story with writes by other sessions."""
-    story = Story(**header)
+def script_with_writes(*values, versions=(), **header):
+    """Start a script with writes by other sessions."""
+    script = Script(**header)
     for number, value in enumerate(values):
         version = versions[number] if versions else None
-        story.write(90 + number, value, version)
-    return story
+        script.write(90 + number, value, version)
+    return script
 
 
 def list_anomalies(verdict):
@@ -47,13 +47,13 @@ def list_anomalies(verdict):
     return [anomaly for part in flatten_verdicts([verdict]) for anomaly in part.anomalies]
 
 
-def read_in_opposite_orders(story):
+def read_in_opposite_orders(script):
     """Let p1 read 5 and then 7, and p2 read 7 and then 5. Returns the four reads."""
-    return (story.read(1, 5), story.read(1, 7), story.read(2, 7), story.read(2, 5))
+    return (script.read(1, 5), script.read(1, 7), script.read(2, 7), script.read(2, 5))
 
 
-def only_anomaly(checker, story):
-    verdict = judge(checker, story)
+def only_anomaly(checker, script):
+    verdict = judge(checker, script)
     assert verdict.answer == "invalid"
     (anomaly,) = list_anomalies(verdict)
     return anomaly
@@ -63,10 +63,10 @@ def only_anomaly(checker, story):
 
 
 def test_a_client_that_reads_two_writes_backwards_breaks_monotonic_reads():
-    story = Story()
-    writes = [story.write(0, value) for value in (1, 2)]
-    reads = [story.read(1, value) for value in (2, 1)]
-    anomaly = only_anomaly(Sessions(), story)
+    script = Script()
+    writes = [script.write(0, value) for value in (1, 2)]
+    reads = [script.read(1, value) for value in (2, 1)]
+    anomaly = only_anomaly(Sessions(), script)
     assert anomaly.guarantee == "monotonic-reads"
     assert anomaly.ops == (*writes, *reads)
     assert anomaly.culprit == reads[1]
@@ -74,10 +74,10 @@ def test_a_client_that_reads_two_writes_backwards_breaks_monotonic_reads():
 
 
 def test_every_verdict_names_its_definition():
-    story = Story()
-    story.write(0, 1)
-    story.read(0, 1)
-    broken = Story()
+    script = Script()
+    script.write(0, 1)
+    script.read(0, 1)
+    broken = Script()
     broken.write(0, 1)
     broken.read(0, None)
     # The phrases lack their first letter, so that they match in upper and lower case.
@@ -86,32 +86,32 @@ def test_every_verdict_names_its_definition():
         (Definition("convergent"), "ne order of writes, regardless of real time"),
         (Definition("weak", per_key=True), "n order of writes for each session, each key by itself"),
     ):
-        for example in (story, broken):
+        for example in (script, broken):
             assert phrase in judge(Sessions(definition=definition), example).summary
 
 
 def test_a_history_without_real_time_is_held_to_a_weaker_definition():
-    story = Story(order="session")
+    script = Script(order="session")
     for value in (1, 2):
-        story.write(0, value)
-    story.read(1, 3)  # a write that stands later in the file may be read
+        script.write(0, value)
+    script.read(1, 3)  # a write that stands later in the file may be read
     for value in (2, 1):
-        story.read(2, value)
-    story.write(3, 3)
-    verdict = judge(Sessions(("read-your-writes", "monotonic-reads")), story)
+        script.read(2, value)
+    script.write(3, 3)
+    verdict = judge(Sessions(("read-your-writes", "monotonic-reads")), script)
     assert verdict.answer == "valid"
     assert "regardless of real time" in verdict.summary
-    assert judge(Sessions(), story).answer == "invalid"  # monotonic writes order 1 before 2
+    assert judge(Sessions(), script).answer == "invalid"  # monotonic writes order 1 before 2
 
 
 def test_guarantees_that_only_fail_together_are_named_together():
-    story = Story()
-    first = story.write(1, 1, key="a")
-    story.write(1, 2, key="b")
-    reads = [story.read(2, 2, key="b"), story.read(2, None, key="a")]
+    script = Script()
+    first = script.write(1, 1, key="a")
+    script.write(1, 2, key="b")
+    reads = [script.read(2, 2, key="b"), script.read(2, None, key="a")]
     for checker in (RYW, MR, MW, WFR):
-        assert judge(checker, story).answer == "valid"
-    verdict = judge(Sessions(), story)
+        assert judge(checker, script).answer == "valid"
+    verdict = judge(Sessions(), script)
     assert "1 violation of monotonic-reads together with monotonic-writes in 2 reads" in verdict.summary
     assert {part.checker: part.answer for part in verdict.parts} == {
         "read-your-writes": "valid",
@@ -122,7 +122,7 @@ def test_guarantees_that_only_fail_together_are_named_together():
     }
     summaries = {part.checker: part.summary for part in verdict.parts}
     assert summaries["monotonic-reads"].startswith("Violated in combination with monotonic-writes;")
-    anomaly = only_anomaly(Sessions(), story)
+    anomaly = only_anomaly(Sessions(), script)
     assert anomaly.ops == (first, *reads)
     assert anomaly.sentence == (
         "p2 read null, as if nothing had been written, although p2 had read 2 at b,"
@@ -131,143 +131,143 @@ def test_guarantees_that_only_fail_together_are_named_together():
 
 
 def test_sessions_that_merely_disagree_keep_a_weaker_definition():
-    story = Story()
-    story.event(8, "invoke", "write", 5)
-    story.write(9, 7)
-    story.event(8, "ok", "write", 5)
-    reads = read_in_opposite_orders(story)
-    anomaly = only_anomaly(MR, story)
+    script = Script()
+    script.event(8, "invoke", "write", 5)
+    script.write(9, 7)
+    script.event(8, "ok", "write", 5)
+    reads = read_in_opposite_orders(script)
+    anomaly = only_anomaly(MR, script)
     assert anomaly.ops == reads
     assert anomaly.sentence == "No order of these writes fits: p1 read 5, then read 7; p2 read 7, then read 5."
-    assert judge(MonotonicReads(definition=Definition("weak")), story).answer == "valid"
+    assert judge(MonotonicReads(definition=Definition("weak")), script).answer == "valid"
 
 
 # ── by versions ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def test_a_session_that_misses_its_write_is_shown_by_two_operations():
-    story = Story()
-    story.write(1, 9, (1, 8))
-    write = story.write(3, 17, (1, 12))
-    read = story.read(3, 9, (1, 8), node="n4")
-    anomaly = only_anomaly(RYW, story)
+    script = Script()
+    script.write(1, 9, (1, 8))
+    write = script.write(3, 17, (1, 12))
+    read = script.read(3, 9, (1, 8), node="n4")
+    anomaly = only_anomaly(RYW, script)
     assert anomaly.ops == (write, read)
     assert anomaly.culprit == read
     assert anomaly.key == "k"
     assert anomaly.sentence == "p3 wrote 17 (version 1.12), then read the older 9 (version 1.8) from n4."
-    assert judge(MR, story).answer == "valid"
+    assert judge(MR, script).answer == "valid"
 
 
 def test_versions_order_writes_that_overlap():
-    story = Story()
-    story.event(8, "invoke", "write", 5)
-    story.write(9, 7, (1, 2))
-    story.event(8, "ok", "write", 5, version=(1, 1))
-    first = story.read(1, 7, (1, 2), node="n1")
-    second = story.read(1, 5, (1, 1), node="n4")
-    anomaly = only_anomaly(Sessions(), story)
+    script = Script()
+    script.event(8, "invoke", "write", 5)
+    script.write(9, 7, (1, 2))
+    script.event(8, "ok", "write", 5, version=(1, 1))
+    first = script.read(1, 7, (1, 2), node="n1")
+    second = script.read(1, 5, (1, 1), node="n4")
+    anomaly = only_anomaly(Sessions(), script)
     assert anomaly.guarantee == "monotonic-reads"
     assert anomaly.ops == (first, second)
     assert anomaly.sentence == "p1 read 7 (version 1.2) from n1, then the older 5 (version 1.1) from n4."
 
 
 def test_versions_against_real_time_break_the_order_of_writes_itself():
-    story = Story()
-    ops = (story.write(1, 1, (1, 9)), story.write(2, 2, (1, 4)))
-    anomaly = only_anomaly(RYW, story)
+    script = Script()
+    ops = (script.write(1, 1, (1, 9)), script.write(2, 2, (1, 4)))
+    anomaly = only_anomaly(RYW, script)
     assert anomaly.guarantee == "write-order"
     assert anomaly.ops == ops
-    assert judge(ANY_TIME, story).answer == "valid"
+    assert judge(ANY_TIME, script).answer == "valid"
 
 
 def test_a_session_whose_second_write_is_older_breaks_monotonic_writes():
-    story = Story()
-    story.write(1, 1, (1, 9))
-    story.write(1, 2, (1, 4))
-    anomaly = only_anomaly(ANY_TIME, story)
+    script = Script()
+    script.write(1, 1, (1, 9))
+    script.write(1, 2, (1, 4))
+    anomaly = only_anomaly(ANY_TIME, script)
     assert anomaly.guarantee == "monotonic-writes"
     assert "1 has a newer version than 2; p1 wrote 1 before 2" in anomaly.sentence
 
 
 @pytest.mark.parametrize("wrong_version", [(1, 12), None, (1, 5)], ids=["of another write", "missing", "of no write"])
 def test_inconsistent_versions_are_ignored(wrong_version):
-    story = story_with_writes(9, versions=[(1, 12)])
-    story.event(1, "invoke", "write", 17)
-    story.read(2, 9, wrong_version)
+    script = script_with_writes(9, versions=[(1, 12)])
+    script.event(1, "invoke", "write", 17)
+    script.read(2, 9, wrong_version)
     version = (1, 12) if wrong_version == (1, 12) else (1, 13)
-    story.event(1, "ok", "write", 17, version=version)
-    story.read(2, 17, (1, 2))
-    assert judge(Sessions(), story).answer == "valid"
+    script.event(1, "ok", "write", 17, version=version)
+    script.read(2, 17, (1, 2))
+    assert judge(Sessions(), script).answer == "valid"
 
 
 def test_versions_of_each_key_alone_are_not_compared_with_those_of_another():
-    story = Story()
-    story.write(1, 1, (1, 9), key="a")
-    story.write(1, 2, (1, 1), key="b")
-    assert judge(Sessions(), story).answer == "valid"
+    script = Script()
+    script.write(1, 1, (1, 9), key="a")
+    script.write(1, 2, (1, 1), key="b")
+    assert judge(Sessions(), script).answer == "valid"
 
 
 def test_a_version_tells_which_of_two_equal_writes_was_read():
     for read, answer in (((1, 3), "valid"), ((1, 1), "invalid")):
-        story = story_with_writes(5, 7, 5, versions=[(1, 1), (1, 2), (1, 3)])
-        story.read(3, 7, (1, 2))
-        story.read(3, 5, read)
-        assert judge(MR, story).answer == answer
+        script = script_with_writes(5, 7, 5, versions=[(1, 1), (1, 2), (1, 3)])
+        script.read(3, 7, (1, 2))
+        script.read(3, 5, read)
+        assert judge(MR, script).answer == answer
 
 
 # ── by values ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def test_the_initial_value_after_a_write_is_shown_by_two_operations():
-    story = Story()
-    write = story.write(3, 17)
-    read = story.read(3, None, node="n4")
-    anomaly = only_anomaly(RYW, story)
+    script = Script()
+    write = script.write(3, 17)
+    read = script.read(3, None, node="n4")
+    anomaly = only_anomaly(RYW, script)
     assert anomaly.ops == (write, read)
     assert anomaly.sentence == "p3 wrote 17, then read null from n4, as if nothing had been written."
 
 
 def test_repeated_values_without_versions_are_undecided_only_if_timing_is_ambiguous():
-    story = Story()
-    story.write(1, 5)
-    story.read(1, 5)
-    story.write(1, 5)
-    assert judge(Sessions(), story).answer == "valid"
-    story.read(1, 5)
-    verdict = judge(Sessions(), story)
+    script = Script()
+    script.write(1, 5)
+    script.read(1, 5)
+    script.write(1, 5)
+    assert judge(Sessions(), script).answer == "valid"
+    script.read(1, 5)
+    verdict = judge(Sessions(), script)
     assert verdict.answer == "unknown"
     assert "1 read can be explained by several writes of one value: 5 at k" in verdict.reason
-    story.read(2, 99)
-    assert judge(Sessions(), story).answer == "invalid"
+    script.read(2, 99)
+    assert judge(Sessions(), script).answer == "invalid"
 
 
 def test_a_read_of_the_initial_value_is_valid_even_if_that_value_is_written_later():
-    story = Story(initial=0)
-    story.read(1, 0)
-    story.write(2, 0)
-    assert judge(MR, story).answer == "valid"
+    script = Script(initial=0)
+    script.read(1, 0)
+    script.write(2, 0)
+    assert judge(MR, script).answer == "valid"
 
 
 def test_values_are_compared_as_json_values():
-    story = Story()
+    script = Script()
     for value in (1, 1.0, True):
-        story.write(1, value)
-    story.read(1, 1.0)
-    assert judge(RYW, story).answer == "invalid"
-    story.events = story.events[:-2]  # take the read back
-    story.read(1, True)
-    assert judge(RYW, story).answer == "valid"
+        script.write(1, value)
+    script.read(1, 1.0)
+    assert judge(RYW, script).answer == "invalid"
+    script.events = script.events[:-2]  # take the read back
+    script.read(1, True)
+    assert judge(RYW, script).answer == "valid"
 
 
 @pytest.mark.parametrize("checker", [RYW, MR, MW, WFR, Pram(), CausalConvergent(), Causal(), Sessions()])
 def test_every_checker_finds_garbage_aborted_and_future_reads(checker):
-    story = Story()
-    garbage = story.read(1, 99)
-    story.write(2, 8, end="fail")
-    aborted = story.read(1, 8)
-    future = story.read(1, 7)
-    story.write(2, 7)
-    anomalies = list_anomalies(judge(checker, story))
+    script = Script()
+    garbage = script.read(1, 99)
+    script.write(2, 8, end="fail")
+    aborted = script.read(1, 8)
+    future = script.read(1, 7)
+    script.write(2, 7)
+    anomalies = list_anomalies(judge(checker, script))
     assert {anomaly.name: anomaly.culprit for anomaly in anomalies} == {
         "garbage-read": garbage,
         "aborted-read": aborted,
@@ -278,56 +278,56 @@ def test_every_checker_finds_garbage_aborted_and_future_reads(checker):
 @pytest.mark.parametrize("checker", [RYW, MR, MW, WFR, Pram(), CausalConvergent(), Causal(), Sessions(), Sequential()])
 @pytest.mark.parametrize("failed_write", [False, True])
 def test_a_single_read_of_an_unwritten_value_is_a_violation(checker, failed_write):
-    story = Story()
+    script = Script()
     if failed_write:
-        story.write(0, 3, end="fail")
-    read = story.read(1, 3)
-    assert only_anomaly(checker, story).culprit == read
+        script.write(0, 3, end="fail")
+    read = script.read(1, 3)
+    assert only_anomaly(checker, script).culprit == read
 
 
 # ── which writes are visible ─────────────────────────────────────────────────────────────────────────────────────────
 
 
 def test_a_session_need_not_see_the_write_of_another():
-    story = Story()
-    story.write(1, 17)
-    story.read(2, None)
-    assert judge(Sessions(), story).answer == "valid"
+    script = Script()
+    script.write(1, 17)
+    script.read(2, None)
+    assert judge(Sessions(), script).answer == "valid"
 
 
 @pytest.mark.parametrize("end", ["info", "fail"])
 def test_a_session_need_not_see_its_unacknowledged_write(end):
-    story = Story()
-    story.write(1, 17, end=end)
-    story.read(1, None)
-    assert judge(Sessions(), story).answer == "valid"
+    script = Script()
+    script.write(1, 17, end=end)
+    script.read(1, None)
+    assert judge(Sessions(), script).answer == "valid"
 
 
 def test_a_read_need_not_see_a_concurrent_write_of_its_session():
-    story = Story()
-    story.event(1, "invoke", "write", 5, session="s")
-    story.event(2, "invoke", "read", session="s")
-    story.event(1, "ok", "write", 5, session="s")
-    story.event(2, "ok", "read", None, session="s")
-    assert judge(Sessions(), story).answer == "valid"
+    script = Script()
+    script.event(1, "invoke", "write", 5, session="s")
+    script.event(2, "invoke", "read", session="s")
+    script.event(1, "ok", "write", 5, session="s")
+    script.event(2, "ok", "read", None, session="s")
+    assert judge(Sessions(), script).answer == "valid"
 
 
 def test_a_session_may_span_processes_and_is_named():
-    story = Story()
-    story.write(1, 17, session="blue")
-    story.read(2, None, session="blue")
-    assert only_anomaly(RYW, story).sentence.startswith("session blue wrote 17")
+    script = Script()
+    script.write(1, 17, session="blue")
+    script.read(2, None, session="blue")
+    assert only_anomaly(RYW, script).sentence.startswith("session blue wrote 17")
 
 
 def test_a_compare_and_set_writes_and_a_failed_one_reads_where_the_header_says_so():
-    story = story_with_writes(9, fail_cas="returned")
-    cas = story.cas(1, 9, 17)
-    failed = story.cas(1, 3, 4, end="fail", current=[9])
-    anomaly = only_anomaly(RYW, story)
+    script = script_with_writes(9, fail_cas="returned")
+    cas = script.cas(1, 9, 17)
+    failed = script.cas(1, 3, 4, end="fail", current=[9])
+    anomaly = only_anomaly(RYW, script)
     assert anomaly.culprit == failed
     assert set(anomaly.ops) >= {cas, failed}
-    without_returned_state = Story(fail_cas="mismatch")
-    without_returned_state.events = story.events
+    without_returned_state = Script(fail_cas="mismatch")
+    without_returned_state.events = script.events
     assert judge(RYW, without_returned_state).answer == "valid"
 
 
@@ -335,31 +335,31 @@ def test_a_compare_and_set_writes_and_a_failed_one_reads_where_the_header_says_s
 
 
 def test_an_answer_without_its_question_breaks_causality_but_not_pram():
-    story = Story()
-    story.write(1, "question", key="a")
-    story.read(2, "question", key="a")
-    story.write(2, "answer", key="b")
-    story.read(3, "answer", key="b")
-    story.read(3, None, key="a")
-    assert judge(Pram(), story).answer == "valid"
-    assert judge(Causal(), story).answer == judge(CausalConvergent(), story).answer == "invalid"
+    script = Script()
+    script.write(1, "question", key="a")
+    script.read(2, "question", key="a")
+    script.write(2, "answer", key="b")
+    script.read(3, "answer", key="b")
+    script.read(3, None, key="a")
+    assert judge(Pram(), script).answer == "valid"
+    assert judge(Causal(), script).answer == judge(CausalConvergent(), script).answer == "invalid"
 
 
 def test_causality_and_pram_let_sessions_disagree_on_the_order_of_writes():
-    story = story_with_writes(5, 7)
-    read_in_opposite_orders(story)
-    assert judge(Causal(), story).answer == judge(Pram(), story).answer == "valid"
-    assert judge(CausalConvergent(), story).answer == "invalid"
+    script = script_with_writes(5, 7)
+    read_in_opposite_orders(script)
+    assert judge(Causal(), script).answer == judge(Pram(), script).answer == "valid"
+    assert judge(CausalConvergent(), script).answer == "invalid"
 
 
 def test_a_read_of_a_causally_overwritten_value_is_explained():
-    story = Story()
-    story.write(1, 1)
-    story.read(2, 1)
-    story.write(2, 2)
-    story.read(3, 2)
-    story.read(3, 1)
-    sentence = only_anomaly(Causal(), story).sentence
+    script = Script()
+    script.write(1, 1)
+    script.read(2, 1)
+    script.write(2, 2)
+    script.read(3, 2)
+    script.read(3, 1)
+    sentence = only_anomaly(Causal(), script).sentence
     assert sentence == "p3 read 2, then the older 1. Before writing 2, p2 had read 1."
 
 
@@ -367,29 +367,29 @@ def test_a_read_of_a_causally_overwritten_value_is_explained():
 
 
 def test_a_history_without_registers_is_undecided():
-    story = Story()
-    story.event(1, "invoke", "txn", [])
-    assert judge(RYW, story).reason == "no operation is a read, a write or a cas."
+    script = Script()
+    script.event(1, "invoke", "txn", [])
+    assert judge(RYW, script).reason == "no operation is a read, a write or a cas."
 
 
 def test_a_hundred_anomalies_are_kept_and_all_are_counted():
-    story = Story()
-    story.write(1, 5)
+    script = Script()
+    script.write(1, 5)
     for _ in range(150):
-        story.read(1, None)
-    verdict = judge(RYW, story)
+        script.read(1, None)
+    verdict = judge(RYW, script)
     assert len(verdict.anomalies) == 100
     assert verdict.counts["anomalies"] == 150
 
 
 def test_a_spent_budget_leaves_the_rest_undecided(monkeypatch):
     monkeypatch.setattr("splitbrain.checkers.sessions.exact.NUMBERS_AT_ONCE", 1)
-    story = Story()
-    story.event(8, "invoke", "write", 5)
-    story.write(9, 7)
-    story.event(8, "ok", "write", 5)
-    read_in_opposite_orders(story)
+    script = Script()
+    script.event(8, "invoke", "write", 5)
+    script.write(9, 7)
+    script.event(8, "ok", "write", 5)
+    read_in_opposite_orders(script)
     spent = Budget(1.0, now_ns=lambda: 2_000_000_000, started_ns=0)
-    verdict = Sessions().check(story.history(), spent)
+    verdict = Sessions().check(script.history(), spent)
     assert verdict.answer == "unknown"
     assert "the time ran out" in verdict.reason

@@ -7,40 +7,40 @@ import msgspec
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Token
 from splitbrain.verdicts.verdict import Anomaly, Verdict
-from tests.support.made_histories import Story
+from tests.support.made_histories import Script
 from tests.support.oracle.rechecked import verify
 
 
-def judge(story):
-    history = story.history()
+def judge(script):
+    history = script.history()
     verdict = Token().check(history, Budget(10))
     assert verify(history, verdict) == []
     return verdict
 
 
-def read(story, value, version, applied, token=None):
+def read(script, value, version, applied, token=None):
     """Add a read from n3, which says that it has applied the version `applied`. Returns the index of the invocation."""
-    begin = story.event(2, "invoke", "read")
-    story.event(2, "ok", "read", value, version=version, applied=applied, token=token, node="n3")
+    begin = script.event(2, "invoke", "read")
+    script.event(2, "ok", "read", value, version=version, applied=applied, token=token, node="n3")
     return begin
 
 
 def test_a_node_that_answers_before_it_has_reached_the_token_ignores_it():
-    story = Story()
-    story.write(1, 5, (1, 4))
-    culprit = read(story, 5, (1, 4), (1, 8), token=(1, 9))
-    (anomaly,) = judge(story).anomalies
+    script = Script()
+    script.write(1, 5, (1, 4))
+    culprit = read(script, 5, (1, 4), (1, 8), token=(1, 9))
+    (anomaly,) = judge(script).anomalies
     assert anomaly.name == "token-ignored"
     assert anomaly.culprit == culprit
     assert anomaly.sentence == "At k, n3 answered a read that carried the token 1.9 when it was only at 1.8."
 
 
 def test_a_node_that_returns_an_older_version_than_it_claims_to_have_is_dishonest():
-    story = Story()
-    story.write(1, 5, (1, 4))
-    newer = story.write(1, 6, (1, 7))
-    culprit = read(story, 5, (1, 4), (1, 9), token=(1, 7))
-    (anomaly,) = judge(story).anomalies
+    script = Script()
+    script.write(1, 5, (1, 4))
+    newer = script.write(1, 6, (1, 7))
+    culprit = read(script, 5, (1, 4), (1, 9), token=(1, 7))
+    (anomaly,) = judge(script).anomalies
     assert anomaly.name == "token-dishonest"
     assert anomaly.ops == (newer, culprit)
     assert anomaly.sentence == (
@@ -49,31 +49,31 @@ def test_a_node_that_returns_an_older_version_than_it_claims_to_have_is_dishones
 
 
 def test_a_lagging_node_that_says_so_is_honest():
-    story = Story()
-    story.write(1, 5, (1, 4))
-    story.write(1, 6, (1, 7))
-    read(story, 5, (1, 4), (1, 6), token=(1, 5))
-    read(story, None, (0, 0), (1, 3))
-    verdict = judge(story)
+    script = Script()
+    script.write(1, 5, (1, 4))
+    script.write(1, 6, (1, 7))
+    read(script, 5, (1, 4), (1, 6), token=(1, 5))
+    read(script, None, (0, 0), (1, 3))
+    verdict = judge(script)
     assert verdict.answer == "valid"
     assert verdict.counts["reads_with_token"] == 1
     assert verdict.counts["reads_with_applied"] == 2
 
 
 def test_reads_without_a_token_are_not_judged():
-    story = Story()
-    story.write(1, 5, (1, 4))
-    story.read(1, 5, (1, 4))
-    read(story, None, (0, 0), (1, 9))
-    assert judge(story).answer == "unknown"
+    script = Script()
+    script.write(1, 5, (1, 4))
+    script.read(1, 5, (1, 4))
+    read(script, None, (0, 0), (1, 9))
+    assert judge(script).answer == "unknown"
 
 
 def test_an_indeterminate_write_counts_once_it_has_been_read():
-    story = Story()
-    story.write(1, 6, end="info")
-    read(story, 6, (1, 7), (1, 7))
-    read(story, None, (0, 0), (1, 9), token=(1, 7))
-    assert judge(story).anomalies[0].name == "token-dishonest"
+    script = Script()
+    script.write(1, 6, end="info")
+    read(script, 6, (1, 7), (1, 7))
+    read(script, None, (0, 0), (1, 9), token=(1, 7))
+    assert judge(script).anomalies[0].name == "token-dishonest"
 
 
 def version_at(index):
@@ -89,32 +89,32 @@ def test_many_random_reads_are_judged_as_the_definition_says():
 
     violations = 0
     for _ in range(3000):
-        story = Story()
+        script = Script()
         versions = {None: (0, 0)}  # value: version; None is the initial value
         for value in range(1, 2 + draw_below(4)):
             versions[value] = version_at(value)
-            story.write(1, value, versions[value])
+            script.write(1, value, versions[value])
 
         culprits = set()
         for _ in range(2):
             value = draw_below(len(versions)) or None
             applied = version_at(2 + draw_below(4))
             token = version_at(draw_below(4))
-            begin = read(story, value, versions[value], applied, token)
+            begin = read(script, value, versions[value], applied, token)
             newest = max(version for version in versions.values() if version <= applied)
             if applied < token or newest > versions[value]:
                 culprits.add(begin)
 
-        assert {anomaly.culprit for anomaly in judge(story).anomalies} == culprits
+        assert {anomaly.culprit for anomaly in judge(script).anomalies} == culprits
         violations += bool(culprits)
     assert 500 < violations < 2990
 
 
 def test_the_verifier_refuses_false_claims():
-    story = Story()
-    write = story.write(1, 5, (1, 4))
-    honest = read(story, 5, (1, 4), (1, 9), token=(1, 9))
-    history = story.history()
+    script = Script()
+    write = script.write(1, 5, (1, 4))
+    honest = read(script, 5, (1, 4), (1, 9), token=(1, 9))
+    history = script.history()
 
     def problems(rule, **certificate):
         anomaly = Anomaly(name=rule, guarantee="token", sentence="", rule=rule, certificate=certificate)
@@ -128,29 +128,29 @@ def test_the_verifier_refuses_false_claims():
     assert verify(history, Verdict("token", "invalid")) == ["it shows no anomaly."]
     valid = Token().check(history, Budget(10))
     assert "not 7" in verify(history, msgspec.structs.replace(valid, certificate={"reads": 7}))[0]
-    story.write(1, 6, (1, 6))
-    assert "older than its node had" in verify(story.history(), valid)[0]
-    read(story, 6, (1, 6), (1, 8), token=(1, 9))
+    script.write(1, 6, (1, 6))
+    assert "older than its node had" in verify(script.history(), valid)[0]
+    read(script, 6, (1, 6), (1, 8), token=(1, 9))
     both = msgspec.structs.replace(valid, certificate={"reads": 2})
-    assert "before its token" in verify(story.history(), both)[0]
+    assert "before its token" in verify(script.history(), both)[0]
 
 
 def test_a_read_of_true_is_no_read_of_the_initial_value_1():
-    story = Story()
-    read(story, True, (1, 7), (1, 7))
-    read(story, 1, (0, 0), (1, 9), token=(1, 7))
-    story.header = msgspec.structs.replace(story.header, initial=1)
-    history = story.history()
+    script = Script()
+    read(script, True, (1, 7), (1, 7))
+    read(script, 1, (0, 0), (1, 9), token=(1, 7))
+    script.header = msgspec.structs.replace(script.header, initial=1)
+    history = script.history()
     verdict = Token().check(history, Budget(10))
     assert [anomaly.name for anomaly in verdict.anomalies] == ["token-dishonest"]
     assert verify(history, verdict) == []
 
 
 def test_a_node_is_not_blamed_if_it_lacks_what_another_one_served_in_an_earlier_generation():
-    story = Story()
-    story.write(1, 5, (1, 4))
-    story.write(1, 6, (1, 7))
-    read(story, 5, (1, 4), (2, 6), token=(1, 7))
-    (anomaly,) = judge(story).anomalies
+    script = Script()
+    script.write(1, 5, (1, 4))
+    script.write(1, 6, (1, 7))
+    read(script, 5, (1, 4), (2, 6), token=(1, 7))
+    (anomaly,) = judge(script).anomalies
     assert anomaly.name == "token-withdrawn"
     assert anomaly.sentence.endswith("served 1.7. Either that version was rolled back, or n3 lacks it.")

@@ -6,35 +6,35 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.verdicts.verdict import Anomaly
-from tests.support.made_histories import Story
+from tests.support.made_histories import Script
 from tests.support.oracle.rechecked import verify
 
 
-def judge(story, **bounds):
-    history = story.history()
+def judge(script, **bounds):
+    history = script.history()
     verdict = Staleness(**bounds).check(history, Budget(10))
     assert verify(history, verdict) == []
     return verdict
 
 
-def story_with_lag(versions=True):
+def script_with_lag(versions=True):
     """Three writes, then a read that misses two of them, by 6 and 4 ms, and one that misses none."""
 
     def version_of(value):
         return (1, value) if versions else None
 
-    story = Story()
+    script = Script()
     for value in (1, 2, 3):
-        story.write(1, value, version_of(value))
-    story.wait(0.001)
-    story.read(2, 1, version_of(1), node="n2")
-    story.read(2, 3, version_of(3), node="n3")
-    return story
+        script.write(1, value, version_of(value))
+    script.wait(0.001)
+    script.read(2, 1, version_of(1), node="n2")
+    script.read(2, 3, version_of(3), node="n3")
+    return script
 
 
 @pytest.mark.parametrize("versions", [True, False])
 def test_writes_that_were_complete_and_missed_are_counted_in_writes_and_in_time(versions):
-    verdict = judge(story_with_lag(versions))
+    verdict = judge(script_with_lag(versions))
     assert verdict.answer == "valid"
     assert verdict.counts["reads"] == 2
     assert verdict.counts["stale_reads"] == 1
@@ -50,8 +50,8 @@ def test_writes_that_were_complete_and_missed_are_counted_in_writes_and_in_time(
 
 
 def test_a_bound_on_k_turns_the_measure_into_a_verdict():
-    story = story_with_lag()
-    verdict = judge(story, k_max=2)
+    script = script_with_lag()
+    verdict = judge(script, k_max=2)
     assert verdict.answer == "invalid"
     (anomaly,) = verdict.anomalies
     assert anomaly.sentence == (
@@ -60,23 +60,23 @@ def test_a_bound_on_k_turns_the_measure_into_a_verdict():
     )
     assert anomaly.ops == (2, 4, 6)
     assert anomaly.culprit == 6
-    assert judge(story, k_max=3).answer == "valid"
+    assert judge(script, k_max=3).answer == "valid"
 
 
 def test_a_bound_on_time_turns_the_measure_into_a_verdict():
-    assert judge(story_with_lag(), delta_ms_max=3.9).answer == "invalid"
-    assert judge(story_with_lag(), delta_ms_max=4.0).answer == "valid"
+    assert judge(script_with_lag(), delta_ms_max=3.9).answer == "invalid"
+    assert judge(script_with_lag(), delta_ms_max=4.0).answer == "valid"
 
 
 def test_each_node_and_each_fault_has_its_own_figures():
-    story = Story()
-    story.write(1, 1, (1, 1))
-    story.fault("start")
-    story.write(1, 2, (1, 2))
-    story.read(2, 1, (1, 1), node="n1")
-    story.fault("stop")
-    story.read(2, 2, (1, 2), node="n2")
-    parts = {part.checker: part.counts["stale_reads"] for part in judge(story).parts}
+    script = Script()
+    script.write(1, 1, (1, 1))
+    script.fault("start")
+    script.write(1, 2, (1, 2))
+    script.read(2, 1, (1, 1), node="n1")
+    script.fault("stop")
+    script.read(2, 2, (1, 2), node="n2")
+    parts = {part.checker: part.counts["stale_reads"] for part in judge(script).parts}
     assert parts == {
         "staleness: node n1": 1,
         "staleness: node n2": 0,
@@ -86,27 +86,27 @@ def test_each_node_and_each_fault_has_its_own_figures():
 
 
 def test_without_versions_a_key_has_a_least_k_and_a_gamma():
-    story = Story()
+    script = Script()
     for value in (1, 2):
-        story.write(1, value)
-    story.read(1, 1)
-    verdict = judge(story)
+        script.write(1, value)
+    script.read(1, 1)
+    verdict = judge(script)
     assert verdict.counts["keys_2_atomic"] == 1
     assert verdict.measures["gamma_ms_max"] == verdict.measures["gamma_ms_read_p99"] == 1.0
     assert verdict.measures["delta_atomicity_ms_max"] == pytest.approx(1.0, abs=0.002)
-    assert judge(story, k_max=2).answer == "valid"
-    assert "not known of 1 of 1 keys" in judge(story, delta_ms_max=100.0).reason
+    assert judge(script, k_max=2).answer == "valid"
+    assert "not known of 1 of 1 keys" in judge(script, delta_ms_max=100.0).reason
 
 
 def test_gamma_of_reads_is_reported_by_node_and_by_fault():
-    story = Story()
+    script = Script()
     for value in (1, 2):
-        story.write(1, value)
-    story.fault("start")
-    story.read(1, 1, node="n1")
-    story.fault("stop")
-    story.read(1, 2, node="n2")
-    verdict = judge(story)
+        script.write(1, value)
+    script.fault("start")
+    script.read(1, 1, node="n1")
+    script.fault("stop")
+    script.read(1, 2, node="n2")
+    verdict = judge(script)
     gammas = {part.checker: part.measures["gamma_ms_read_max"] for part in verdict.parts}
     assert gammas.pop("staleness: node n1") == gammas.pop("staleness: during partition-1") > 0
     assert gammas == {"staleness: node n2": verdict.measures["gamma_ms_max"], "staleness: outside of faults": 3.0}
@@ -114,24 +114,24 @@ def test_gamma_of_reads_is_reported_by_node_and_by_fault():
 
 
 def test_an_indeterminate_write_counts_from_when_somebody_had_read_it():
-    story = Story()
-    story.write(1, 1, (1, 1))
-    story.write(2, 2, end="info")
-    story.read(3, 1, (1, 1))
-    story.read(3, 2, (1, 2))
-    story.read(4, 1, (1, 1))
-    assert judge(story).counts["stale_reads"] == 1
+    script = Script()
+    script.write(1, 1, (1, 1))
+    script.write(2, 2, end="info")
+    script.read(3, 1, (1, 1))
+    script.read(3, 2, (1, 2))
+    script.read(4, 1, (1, 1))
+    assert judge(script).counts["stale_reads"] == 1
 
 
 def test_nothing_to_measure_is_unknown():
-    story = Story()
-    story.write(1, 1)
-    assert judge(story).answer == "unknown"
+    script = Script()
+    script.write(1, 1)
+    assert judge(script).answer == "unknown"
 
 
 def test_the_verifier_refuses_wrong_figures():
-    story = story_with_lag()
-    history = story.history()
+    script = script_with_lag()
+    history = script.history()
     valid = Staleness().check(history, Budget(10))
     forged = msgspec.structs.replace(
         valid, certificate=valid.certificate | {"worst": {"k": 1, "delta_ns": 0, "reads": 2}}

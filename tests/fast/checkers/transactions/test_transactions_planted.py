@@ -1,6 +1,6 @@
 """Planted mistakes of transactions are found, explained and verified; their corrected twins pass.
 
-A story is a list of transactions such as "0 x+1 y=": the process, and then one word for each step.
+A counterexample is a list of transactions such as "0 x+1 y=": the process, and then one word for each step.
 
     x+1     appends 1 to x          0!    the transaction of process 0 fails
     x=1,2   reads the list [1, 2]   0?    it is indeterminate
@@ -44,13 +44,13 @@ def hide_result(micro_op):
     return [f, key, value]
 
 
-def history_of(story, **header):
+def history_of(counterexample, **header):
     events = []
 
     def emit(process, kind, steps):
         events.append(Op(index=len(events), process=process, type=kind, f="txn", value=steps))
 
-    for line in story:
+    for line in counterexample:
         prefix, *words = line.split()
         completed = [parse_step(word) for word in words]
         invoked = [hide_result(micro_op) for micro_op in completed]
@@ -75,7 +75,7 @@ def judge(history, level=""):
 
 
 class PlantedAnomaly(NamedTuple):
-    story: list[str]
+    counterexample: list[str]
     wrong_line: int
     correction: str  # replaces the wrong line in the valid twin
     anomaly: str
@@ -86,7 +86,7 @@ class PlantedAnomaly(NamedTuple):
 
 PLANTED = {
     "own append unseen": PlantedAnomaly(
-        story=["0 x+1 x="],
+        counterexample=["0 x+1 x="],
         wrong_line=0,
         correction="0 x+1 x=1",
         anomaly="internal",
@@ -95,7 +95,7 @@ PLANTED = {
         phrase="left there itself",
     ),
     "own write unseen": PlantedAnomaly(
-        story=["0 x:=1 x->2", "1 x:=2"],
+        counterexample=["0 x:=1 x->2", "1 x:=2"],
         wrong_line=0,
         correction="0 x:=1 x->1",
         anomaly="internal",
@@ -104,7 +104,7 @@ PLANTED = {
         phrase="left there itself",
     ),
     "own append seen too early": PlantedAnomaly(
-        story=["0 x=1 x+1"],
+        counterexample=["0 x=1 x+1"],
         wrong_line=0,
         correction="0 x= x+1",
         anomaly="future-read",
@@ -113,7 +113,7 @@ PLANTED = {
         phrase="only later",
     ),
     "own write seen too early": PlantedAnomaly(
-        story=["0 x->1 x:=1"],
+        counterexample=["0 x->1 x:=1"],
         wrong_line=0,
         correction="0 x-> x:=1",
         anomaly="future-read",
@@ -122,7 +122,7 @@ PLANTED = {
         phrase="only later",
     ),
     "garbage in a list": PlantedAnomaly(
-        story=["0 x=9"],
+        counterexample=["0 x=9"],
         wrong_line=0,
         correction="0 x=",
         anomaly="garbage-read",
@@ -131,7 +131,7 @@ PLANTED = {
         phrase="was never written",
     ),
     "garbage in a register": PlantedAnomaly(
-        story=["0 x:=1", "1 x->9"],
+        counterexample=["0 x:=1", "1 x->9"],
         wrong_line=1,
         correction="1 x->1",
         anomaly="garbage-read",
@@ -140,7 +140,7 @@ PLANTED = {
         phrase="was never written",
     ),
     "an element twice": PlantedAnomaly(
-        story=["0 x+1", "1 x=1,1"],
+        counterexample=["0 x+1", "1 x=1,1"],
         wrong_line=1,
         correction="1 x=1",
         anomaly="duplicate-elements",
@@ -149,7 +149,7 @@ PLANTED = {
         phrase="twice",
     ),
     "an element twice, in a list that another contradicts": PlantedAnomaly(
-        story=["0 x+1", "1 x+2 x+3", "2 x=1,2,3", "3 x=1,1"],
+        counterexample=["0 x+1", "1 x+2 x+3", "2 x=1,2,3", "3 x=1,1"],
         wrong_line=3,
         correction="3 x=1,2,3",
         anomaly="duplicate-elements",
@@ -158,7 +158,7 @@ PLANTED = {
         phrase="twice",
     ),
     "an element that was there before it was appended": PlantedAnomaly(
-        story=["0 x+1 x=1,1"],
+        counterexample=["0 x+1 x=1,1"],
         wrong_line=0,
         correction="0 x+1 x=1",
         anomaly="duplicate-elements",
@@ -167,7 +167,7 @@ PLANTED = {
         phrase="twice",
     ),
     "an element twice, and the last one missing": PlantedAnomaly(
-        story=["0 x+1", "1 x+2 x=1,1"],
+        counterexample=["0 x+1", "1 x+2 x=1,1"],
         wrong_line=1,
         correction="1 x+2 x=1,2",
         anomaly="duplicate-elements",
@@ -176,7 +176,7 @@ PLANTED = {
         phrase="twice",
     ),
     "aborted append": PlantedAnomaly(
-        story=["0! x+1", "1 x=1"],
+        counterexample=["0! x+1", "1 x=1"],
         wrong_line=1,
         correction="1 x=",
         anomaly="G1a",
@@ -185,7 +185,7 @@ PLANTED = {
         phrase="had failed",
     ),
     "aborted write": PlantedAnomaly(
-        story=["0! x:=1", "1 x->1"],
+        counterexample=["0! x:=1", "1 x->1"],
         wrong_line=1,
         correction="1 x->",
         anomaly="G1a",
@@ -194,7 +194,7 @@ PLANTED = {
         phrase="had failed",
     ),
     "update of what was aborted": PlantedAnomaly(
-        story=["0! x+1", "1 x+2", "2 x=1,2"],
+        counterexample=["0! x+1", "1 x+2", "2 x=1,2"],
         wrong_line=2,
         correction="2 x=2",
         anomaly="dirty-update",
@@ -203,7 +203,7 @@ PLANTED = {
         phrase="had failed",
     ),
     "between two appends": PlantedAnomaly(
-        story=["0 x+1 x+2", "1 x=1"],
+        counterexample=["0 x+1 x+2", "1 x=1"],
         wrong_line=1,
         correction="1 x=1,2",
         anomaly="G1b",
@@ -212,7 +212,7 @@ PLANTED = {
         phrase="halfway",
     ),
     "between two writes": PlantedAnomaly(
-        story=["0 x:=1 x:=2", "1 x->1"],
+        counterexample=["0 x:=1 x:=2", "1 x->1"],
         wrong_line=1,
         correction="1 x->2",
         anomaly="G1b",
@@ -221,7 +221,7 @@ PLANTED = {
         phrase="halfway",
     ),
     "two lists": PlantedAnomaly(
-        story=["<0 x+1", "1 x+2", "0> x+1", "2 x=1,2", "3 x=2,1"],
+        counterexample=["<0 x+1", "1 x+2", "0> x+1", "2 x=1,2", "3 x=2,1"],
         wrong_line=4,
         correction="3 x=1,2",
         anomaly="incompatible-order",
@@ -230,7 +230,7 @@ PLANTED = {
         phrase="Neither is the beginning",
     ),
     "appends the wrong way round": PlantedAnomaly(
-        story=["0 x+1 x+2", "1 x=2,1"],
+        counterexample=["0 x+1 x+2", "1 x=2,1"],
         wrong_line=1,
         correction="1 x=1,2",
         anomaly="write-order",
@@ -239,7 +239,7 @@ PLANTED = {
         phrase="does not come before",
     ),
     "two versions in one transaction": PlantedAnomaly(
-        story=["0 x:=1", "<1 x->1 x->2", "0 x:=2", "1> x->1 x->2"],
+        counterexample=["0 x:=1", "<1 x->1 x->2", "0 x:=2", "1> x->1 x->2"],
         wrong_line=3,
         correction="1> x->1 x->1",
         anomaly="non-repeatable-read",
@@ -248,7 +248,7 @@ PLANTED = {
         phrase="before that",
     ),
     "a part of a transaction": PlantedAnomaly(
-        story=["0 x+1 y+2", "1 y= x=1"],
+        counterexample=["0 x+1 y+2", "1 y= x=1"],
         wrong_line=1,
         correction="1 y=2 x=1",
         anomaly="fractured-read",
@@ -257,7 +257,7 @@ PLANTED = {
         phrase="which T2 did not see",
     ),
     "an older version than before": PlantedAnomaly(
-        story=["0 x:=1", "0 x:=2 y:=3", "<1 y->3 x->1", "1> y->3 x->1"],
+        counterexample=["0 x:=1", "0 x:=2 y:=3", "<1 y->3 x->1", "1> y->3 x->1"],
         wrong_line=3,
         correction="1> y->3 x->2",
         anomaly="non-monotonic-read",
@@ -266,7 +266,7 @@ PLANTED = {
         phrase="could see that (wr)",
     ),
     "an effect without its cause": PlantedAnomaly(
-        story=["0 x+1", "1 x=1 y+2", "2 y=2 x="],
+        counterexample=["0 x+1", "1 x=1 y+2", "2 y=2 x="],
         wrong_line=2,
         correction="2 y=2 x=1",
         anomaly="causality-violation",
@@ -275,7 +275,7 @@ PLANTED = {
         phrase="which T",
     ),
     "append lost": PlantedAnomaly(
-        story=["0 x+1", "1 x="],
+        counterexample=["0 x+1", "1 x="],
         wrong_line=1,
         correction="1 x=1",
         anomaly="G-single-realtime",
@@ -284,7 +284,7 @@ PLANTED = {
         phrase="was over",
     ),
     "append seen, then not": PlantedAnomaly(
-        story=["0 x+1", "1 x=1", "1 x="],
+        counterexample=["0 x+1", "1 x=1", "1 x="],
         wrong_line=2,
         correction="1 x=1",
         anomaly="went-back",
@@ -293,7 +293,7 @@ PLANTED = {
         phrase="which T",
     ),
     "each missed the other": PlantedAnomaly(
-        story=["<0 x= y+1", "1 y= x+2", "0> x= y+1"],
+        counterexample=["<0 x= y+1", "1 y= x+2", "0> x= y+1"],
         wrong_line=2,
         correction="0> x=2 y+1",
         anomaly="G2-item",
@@ -302,7 +302,7 @@ PLANTED = {
         phrase="which T1 did not see",
     ),
     "two updates of one version": PlantedAnomaly(
-        story=["<0 x= x+1", "1 x= x+2", "0> x= x+1", "2 x=1,2"],
+        counterexample=["<0 x= x+1", "1 x= x+2", "0> x= x+1", "2 x=1,2"],
         wrong_line=1,
         correction="1 x=1 x+2",
         anomaly="lost-update",
@@ -311,7 +311,7 @@ PLANTED = {
         phrase="one update is lost",
     ),
     "two updates of one register": PlantedAnomaly(
-        story=["0 x:=1", "<1 x->1 x:=2", "2 x->1 x:=3", "1> x->1 x:=2"],
+        counterexample=["0 x:=1", "<1 x->1 x:=2", "2 x->1 x:=3", "1> x->1 x:=2"],
         wrong_line=2,
         correction="2 x->2 x:=3",
         anomaly="lost-update",
@@ -320,7 +320,7 @@ PLANTED = {
         phrase="one update is lost",
     ),
     "a long fork": PlantedAnomaly(
-        story=["<0 x+1", "<1 y+2", "<2 x=1 y=", "3 x= y=2", "0> x+1", "1> y+2", "2> x=1 y="],
+        counterexample=["<0 x+1", "<1 y+2", "<2 x=1 y=", "3 x= y=2", "0> x+1", "1> y+2", "2> x=1 y="],
         wrong_line=3,
         correction="3 x=1 y=2",
         anomaly="G-nonadjacent",
@@ -329,7 +329,7 @@ PLANTED = {
         phrase="did not see",
     ),
     "both indeterminate, in two orders": PlantedAnomaly(
-        story=["0? x+1 y+3", "1? x+2 y+4", "2 x=1,2", "3 y=4,3"],
+        counterexample=["0? x+1 y+3", "1? x+2 y+4", "2 x=1,2", "3 y=4,3"],
         wrong_line=3,
         correction="3 y=3,4",
         anomaly="G0",
@@ -338,7 +338,7 @@ PLANTED = {
         phrase="after it",
     ),
     "each read the other": PlantedAnomaly(
-        story=["<0 x:=1 y->2", "1 y:=2 x->1", "0> x:=1 y->2"],
+        counterexample=["<0 x:=1 y->2", "1 y:=2 x->1", "0> x:=1 y->2"],
         wrong_line=1,
         correction="1 y:=2 x->",
         anomaly="G1c",
@@ -347,7 +347,7 @@ PLANTED = {
         phrase="so T2 comes before T1",
     ),
     "an overwritten register": PlantedAnomaly(
-        story=["0 x:=1", "0 x:=2", "1 x->1"],
+        counterexample=["0 x:=1", "0 x:=2", "1 x->1"],
         wrong_line=2,
         correction="1 x->2",
         anomaly="G-single-realtime",
@@ -361,7 +361,7 @@ PLANTED = {
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_planted_mistake_gets_a_small_witness_and_an_explanation(name):
     case = PLANTED[name]
-    verdict = judge(history_of(case.story))
+    verdict = judge(history_of(case.counterexample))
     assert verdict.answer == "invalid"
     assert "broken: " in verdict.summary
     by_name = {anomaly.name: anomaly for anomaly in reversed(verdict.anomalies)}
@@ -379,26 +379,26 @@ def test_the_twin_of_a_planted_mistake_is_valid(name):
 
 def make_twin(name):
     case = PLANTED[name]
-    story = list(case.story)
-    story[case.wrong_line] = case.correction
-    return story
+    counterexample = list(case.counterexample)
+    counterexample[case.wrong_line] = case.correction
+    return counterexample
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_verifier_refuses_the_anomaly_on_the_twin(name):
-    for anomaly in judge(history_of(PLANTED[name].story)).anomalies:
+    for anomaly in judge(history_of(PLANTED[name].counterexample)).anomalies:
         assert verify(history_of(make_twin(name)), Verdict("transactions", "invalid", anomalies=(anomaly,))) != []
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_verifier_refuses_to_call_a_planted_mistake_valid(name):
     verdict_on_twin = judge(history_of(make_twin(name)))
-    assert verify(history_of(PLANTED[name].story), verdict_on_twin) != []
+    assert verify(history_of(PLANTED[name].counterexample), verdict_on_twin) != []
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_history_that_breaks_a_level_breaks_all_stronger_ones(name):
-    history = history_of(PLANTED[name].story)
+    history = history_of(PLANTED[name].counterexample)
     level = PLANTED[name].level
     for stronger in LEVELS:
         if stronger.implies(BY_NAME[level]):
@@ -424,8 +424,8 @@ def test_the_verifier_refuses_empty_and_malformed_certificates():
         assert verify(history, Verdict("transactions", "valid", certificate=certificate)) != []
 
 
-# part of a certificate: (story, a level whose certificate has that part)
-CERTIFIED_STORIES = {
+# part of a certificate: (counterexample, a level whose certificate has that part)
+CERTIFIED_COUNTEREXAMPLES = {
     "order": (["0 x+1", "1 x=1"], "strict-serializable"),
     "schedule": (["<0 x= y+1", "1 y= x+2", "0> x= y+1", "1 x=2 y=1"], "strong-snapshot-isolation"),
     "commits": (["0 x:=1", "<1 x->1 x->2", "0 x:=2", "1> x->1 x->2"], "read-committed"),
@@ -436,10 +436,10 @@ CERTIFIED_STORIES = {
 }
 
 
-@pytest.mark.parametrize("part", CERTIFIED_STORIES)
+@pytest.mark.parametrize("part", CERTIFIED_COUNTEREXAMPLES)
 def test_the_verifier_refuses_a_reversed_order(part):
-    story, level = CERTIFIED_STORIES[part]
-    history = history_of(story)
+    counterexample, level = CERTIFIED_COUNTEREXAMPLES[part]
+    history = history_of(counterexample)
     verdict = judge(history, level)
     assert part in verdict.certificate
     certificate = msgspec.json.decode(msgspec.json.encode(verdict.certificate))
@@ -482,7 +482,7 @@ def test_lists_without_the_appends_that_may_have_been_undone_must_fit_one_order(
 
 
 @pytest.mark.parametrize(
-    ("story", "weakest_broken"),
+    ("counterexample", "weakest_broken"),
     [
         (["0 x:=1 y->2 y:=1", "1 y:=2 x->1 x:=2"], "read-uncommitted"),
         (["0 x+1", "0 x+2", "1 x=2,1"], "strong-session-read-uncommitted"),
@@ -495,8 +495,8 @@ def test_lists_without_the_appends_that_may_have_been_undone_must_fit_one_order(
         (["0 x+1", "1 x="], "strong-snapshot-isolation"),
     ],
 )
-def test_a_history_breaks_exactly_the_levels_that_imply_its_weakest(story, weakest_broken):
-    history = history_of(story)
+def test_a_history_breaks_exactly_the_levels_that_imply_its_weakest(counterexample, weakest_broken):
+    history = history_of(counterexample)
     for level in LEVELS:
         expected = "invalid" if level.implies(BY_NAME[weakest_broken]) else "valid"
         assert judge(history, level.name).answer == expected, level.name
@@ -525,18 +525,18 @@ UNDECIDED = {
 
 @pytest.mark.parametrize("name", UNDECIDED)
 def test_an_undecidable_history_is_unknown_with_a_reason(name):
-    story, header, reason = UNDECIDED[name]
-    verdict = judge(history_of(story, **header))
+    counterexample, header, reason = UNDECIDED[name]
+    verdict = judge(history_of(counterexample, **header))
     assert verdict.answer == "unknown"
     assert reason in verdict.reason
 
 
 @pytest.mark.parametrize(
-    ("story", "header"),
+    ("counterexample", "header"),
     [(["0 x:=1", "1 x:=1"], {}), (["0 x+1", "1 x+1", "2 y="], {}), (["0 x:=7", "1 y->7"], {"initial": 7})],
 )
-def test_a_repeated_value_that_is_never_read_can_be_judged(story, header):
-    assert judge(history_of(story, **header)).answer == "valid"
+def test_a_repeated_value_that_is_never_read_can_be_judged(counterexample, header):
+    assert judge(history_of(counterexample, **header)).answer == "valid"
 
 
 @pytest.mark.parametrize("level", ["read-committed", "snapshot-isolation", "strict-serializable"])
@@ -549,10 +549,10 @@ def test_reading_the_initial_value_is_valid_even_if_a_failed_write_had_that_valu
 
 @pytest.mark.parametrize("level", ["strong-session-serializable", "strong-session-snapshot-isolation", "causal"])
 def test_a_session_that_goes_on_after_an_indeterminate_transaction_keeps_its_order(level):
-    story = ["0 y:=1", "0? x+3", "0 y->1", "1 x=3"]
-    assert judge(history_of(story), level).answer == "valid"
+    counterexample = ["0 y:=1", "0? x+3", "0 y->1", "1 x=3"]
+    assert judge(history_of(counterexample), level).answer == "valid"
     assert judge(history_of(["0 y:=1", "0? x+3", "0 y->", "1 x=3"]), level).answer == "invalid"
-    history = history_of(story)
+    history = history_of(counterexample)
     verdict = judge(history, level)
     if "schedule" not in verdict.certificate and level != "causal":
         order = verdict.certificate["order"]
@@ -573,12 +573,12 @@ def test_an_unknown_level_is_refused_with_a_list_of_the_known_ones():
 
 
 def test_the_level_is_the_option_else_the_header_else_strict_serializable():
-    story = ["0 x+1", "1 x="]
-    assert judge(history_of(story)).answer == "invalid"
-    assert judge(history_of(story, level="serializable")).answer == "valid"
-    assert judge(history_of(story, level=("best", "strong-serializable"))).answer == "invalid"
-    assert judge(history_of(story, level="serializable"), "strict-serializable").answer == "invalid"
-    assert judge(history_of(story, order="session")).answer == "valid"
+    counterexample = ["0 x+1", "1 x="]
+    assert judge(history_of(counterexample)).answer == "invalid"
+    assert judge(history_of(counterexample, level="serializable")).answer == "valid"
+    assert judge(history_of(counterexample, level=("best", "strong-serializable"))).answer == "invalid"
+    assert judge(history_of(counterexample, level="serializable"), "strict-serializable").answer == "invalid"
+    assert judge(history_of(counterexample, order="session")).answer == "valid"
 
 
 def test_registers_may_start_with_a_value():

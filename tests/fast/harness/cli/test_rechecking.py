@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.result_output import print_result
-from splitbrain.harness.publishing import stories
+from splitbrain.harness.publishing import counterexamples
 from tests.support.fake_verifiers import EMPTY_HISTORY, FakeChecker, confirms, endless, gives_up, recheck, verdict_of
 
 # ── the re-check ─────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -24,7 +24,7 @@ def test_a_confirmed_violation_survives_the_refutation_of_another():
 
 def test_the_terminal_says_how_much_was_rechecked(capsys):
     after = recheck(verdict_of("one"), FakeChecker("one", confirms, gives_up))
-    print_result(None, after, stories.build_story_within(None, after, EMPTY_HISTORY), as_json=False)
+    print_result(None, after, counterexamples.build_counterexample_within(None, after, EMPTY_HISTORY), as_json=False)
     assert "one: Re-checked 1 of 2 anomalies." in " ".join(capsys.readouterr().out.split())
 
 

@@ -103,7 +103,7 @@ def test_the_repeat_command_names_the_system_first() -> None:
         ("plna.toml", "Did you mean 'plan.toml'?"),
         ("etcd postgres", "one system, not etcd and postgres"),
         ("plan.toml plan.toml", "one plan"),
-        ("story.txt", "the name of a plan file ends in .toml or .json"),
+        ("counterexample.txt", "the name of a plan file ends in .toml or .json"),
         ("plan.toml --matrix", "leave out plan.toml"),
         ("history.jsonl", "`splitbrain check history.jsonl`"),
         (".", "is a folder: name a file in it, such as my_store.py"),
@@ -127,7 +127,7 @@ def test_the_repeat_command_names_the_system_first() -> None:
     ],
 )
 def test_a_dry_run_refuses_what_a_run_refuses_in_the_same_sentence(words: str, advice: str, capsys: Output) -> None:
-    for name in ("my_store.py", "plan.toml", "story.txt"):
+    for name in ("my_store.py", "plan.toml", "counterexample.txt"):
         Path(name).touch()
     code = main(["run", *words.split()])
     (complaint,) = capsys.readouterr().err.splitlines()

@@ -150,7 +150,7 @@ def test_another_format_is_rejected_with_a_command_that_checks_the_history(run: 
 def test_a_run_of_another_format_does_not_hide_the_rest_of_its_store(run: Run, capsys) -> None:
     store = run.path.parents[1]
     other = Run(store / "family" / "20200101T000000-000000")
-    for name in ("plan.json", "verdict.json", "story.json"):
+    for name in ("plan.json", "verdict.json", "counterexample.json"):
         other.write(name, b'{"unknown": 1}')
     capsys.readouterr()
     assert main(["show", str(store)]) == 0

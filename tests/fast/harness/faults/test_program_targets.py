@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start
+from splitbrain.reports.counterexample.faults import describe_fault_end, describe_fault_start
 from tests.support.made_evidence import build_evidence
 from tests.support.two_programs import TwoPrograms
 
@@ -36,7 +36,7 @@ def test_a_target_that_cannot_be_hit_is_refused(fields, refusal):
         resolve({"on": "local", "nemesis": ["kill"], **fields}, system=Registers())
 
 
-def test_a_story_names_the_program():
+def test_a_counterexample_names_the_program():
     fault = build_evidence("pause-1", "pause", nodes=("n2",), roles=("leader",), program="helper")
     assert describe_fault_start(fault) == "The program helper on n2, the leader, is paused."
     assert describe_fault_end(fault) == "The program helper on n2 resumes."

@@ -15,7 +15,7 @@ from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
-from tests.support.made_histories import Story
+from tests.support.made_histories import Script
 from tests.support.made_servers import make_servers
 
 
@@ -58,13 +58,13 @@ def test_a_replica_that_is_silent_in_the_final_audit_is_named():
     ("state", "limit_s", "is_violation"), [("behind", None, False), ("behind", 5, True), ("agreed", None, True)]
 )
 def test_a_replica_that_is_behind_fails_to_converge_only_if_a_limit_is_set(state, limit_s, is_violation):
-    story = Story()
-    story.event(1, "invoke", "add", 7, key="k")
-    story.event(1, "ok", "add", 7, key="k")
-    story.event(NEMESIS, "info", FINAL_READS)
-    story.read(1, [7], node="n1")
-    story.read(1, [], node="n2")
-    history = History(Header(model="set"), story.events)
+    script = Script()
+    script.event(1, "invoke", "add", 7, key="k")
+    script.event(1, "ok", "add", 7, key="k")
+    script.event(NEMESIS, "info", FINAL_READS)
+    script.read(1, [7], node="n1")
+    script.read(1, [], node="n2")
+    history = History(Header(model="set"), script.events)
     verdict = with_facts(Eventual().check(history, Budget()), Eventual.info)
     difference = Difference(key="k", answers={"n1": "[7]", "n2": None})
     audit = Audit(

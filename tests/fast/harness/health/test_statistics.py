@@ -7,36 +7,36 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.health.statistics import Statistics
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
-from tests.support.made_histories import MS, Story
+from tests.support.made_histories import MS, Script
 
 
-def measure(story):
-    verdict = Statistics().check(story.history(), Budget(10))
+def measure(script):
+    verdict = Statistics().check(script.history(), Budget(10))
     assert verdict.answer == "valid"
     return verdict
 
 
-def timed_story(*operations):
-    """Build a story from (invocation in ms, completion in ms or None, outcome), with one process for each."""
+def timed_script(*operations):
+    """Build a script from (invocation in ms, completion in ms or None, outcome), with one process for each."""
     events = []
     for process, (begin_ms, end_ms, outcome) in enumerate(operations):
         events.append(Op(time=begin_ms * MS, process=process, type="invoke", f="read"))
         if end_ms is not None:
             events.append(Op(time=end_ms * MS, process=process, type=outcome, f="read"))
     events.sort(key=lambda op: op.time)
-    story = Story()
-    story.events = [replace(op, index=index) for index, op in enumerate(events)]
-    return story
+    script = Script()
+    script.events = [replace(op, index=index) for index, op in enumerate(events)]
+    return script
 
 
 def test_outcomes_are_counted_per_function():
-    story = Story()
-    story.write(1, 5)
-    story.write(1, 6, end="fail")
-    story.read(1, 5)
-    story.read(2, None, end="info")
-    story.event(3, "invoke", "read")
-    counts = measure(story).counts
+    script = Script()
+    script.write(1, 5)
+    script.write(1, 6, end="fail")
+    script.read(1, 5)
+    script.read(2, None, end="info")
+    script.event(3, "invoke", "read")
+    counts = measure(script).counts
     assert counts == {
         "read-ok": 1,
         "read-fail": 0,
@@ -50,7 +50,7 @@ def test_outcomes_are_counted_per_function():
 
 def test_quantiles_are_of_successful_operations_by_nearest_rank():
     operations = [(latency_ms * 10, latency_ms * 11, "ok") for latency_ms in range(1, 101)]
-    measures = measure(timed_story(*operations, (5, 900, "fail"))).measures
+    measures = measure(timed_script(*operations, (5, 900, "fail"))).measures
     assert measures["read_ms_p50"] == 50.0
     assert measures["read_ms_p95"] == 95.0
     assert measures["read_ms_p99"] == 99.0
@@ -59,34 +59,34 @@ def test_quantiles_are_of_successful_operations_by_nearest_rank():
 
 
 def test_kinds_have_quantiles_of_their_own():
-    story = Story()
-    story.write(1, 5)
-    measures = measure(story).measures
+    script = Script()
+    script.write(1, 5)
+    measures = measure(script).measures
     assert measures["write_ms_p50"] == 1.0
     assert "read_ms_p50" not in measures
 
 
 def test_the_longest_time_without_any_ok_is_found():
     fails = [(1000 + i * 100, 1001 + i * 100, "fail") for i in range(40)]
-    verdict = measure(timed_story((0, 1, "ok"), (900, 901, "ok"), *fails, (5000, 5001, "ok")))
+    verdict = measure(timed_script((0, 1, "ok"), (900, 901, "ok"), *fails, (5000, 5001, "ok")))
     assert verdict.measures["unavailable_s_max"] == pytest.approx(4.1)
     assert verdict.measures["unavailable_s_total"] == pytest.approx(4.1)
     assert verdict.counts["outages"] == 1
 
 
 def test_idle_time_is_not_an_outage():
-    measures = measure(timed_story((0, 1, "ok"), (4000, 4002, "ok"))).measures
+    measures = measure(timed_script((0, 1, "ok"), (4000, 4002, "ok"))).measures
     assert measures["unavailable_s_max"] == pytest.approx(0.002)
     assert measures["unavailable_s_total"] == 0.0
 
 
 def test_waiting_for_an_answer_counts_as_unavailable_time():
-    measures = measure(timed_story((0, 1, "ok"), (2, 4000, "info"), (4000, 4001, "ok"))).measures
+    measures = measure(timed_script((0, 1, "ok"), (2, 4000, "info"), (4000, 4001, "ok"))).measures
     assert measures["unavailable_s_max"] == pytest.approx(4.0)
 
 
 def test_a_history_without_a_success_is_one_long_outage():
-    measures = measure(timed_story((0, 1500, "fail"), (100, None, ""))).measures
+    measures = measure(timed_script((0, 1500, "fail"), (100, None, ""))).measures
     assert measures["unavailable_s_max"] == pytest.approx(1.5)
 
 
@@ -99,11 +99,11 @@ def test_a_history_without_times_has_counts_only():
 
 
 def test_a_history_without_operations_says_so():
-    assert measure(Story()).summary == "There are no client operations."
+    assert measure(Script()).summary == "There are no client operations."
 
 
 def test_the_summary_gives_the_main_figures():
-    assert measure(timed_story((0, 2, "ok"), (3, 4, "fail"))).summary == (
+    assert measure(timed_script((0, 2, "ok"), (3, 4, "fail"))).summary == (
         "50.0 % of 2 operations succeeded. Median latency 2 ms, 99th percentile 2 ms,"
         " longest time without a success 0.00 s."
     )

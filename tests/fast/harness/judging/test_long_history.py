@@ -54,7 +54,7 @@ def test_a_valid_history_is_rechecked_and_an_answer_in_one_part_refutes_its_faul
 def test_a_violation_is_found_and_told(path, broken, capsys):
     result = compare(capsys, write_registers(path, broken=broken))
     assert {anomaly["key"] for anomaly in result["verdicts"][0]["anomalies"]} == broken
-    assert result["story"]["moments"]
+    assert result["counterexample"]["moments"]
 
 
 def test_a_violation_gets_a_page(path, tmp_path):

@@ -9,7 +9,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.cli import main
 from splitbrain.harness.judging import without_reads
 from splitbrain.reports.ci.markdown import render_markdown
-from splitbrain.reports.story.guarantees import list_guarantee_rows
+from splitbrain.reports.counterexample.guarantees import list_guarantee_rows
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.recorded_runs import RECORDINGS, analyze, copy_recording, format_findings, read_table
 

@@ -14,7 +14,7 @@ from splitbrain.harness.publishing.records import configuration_of, versions_of
 from splitbrain.harness.runs.promises import promises_of
 from splitbrain.harness.runs.resolve import find_system
 from splitbrain.plan import Plan, Thresholds
-from splitbrain.reports.story.logs import read_origin
+from splitbrain.reports.counterexample.logs import read_origin
 
 
 def test_seed_version_and_load_are_no_part_of_a_configuration() -> None:

@@ -99,14 +99,19 @@ def test_clock_is_the_old_name_of_clock_skew():
 )
 def test_a_row_is_valid_only_if_its_guarantee_was_tested(options, code, outcomes, tmp_path, capsys):
     assert main([*f"{SHORT} --json {options}".split(), "--store", str(tmp_path)]) == code
-    rows = [(row["guarantee"], row["outcome"]) for row in json.loads(capsys.readouterr().out)["story"]["guarantees"]]
+    rows = [
+        (row["guarantee"], row["outcome"])
+        for row in json.loads(capsys.readouterr().out)["counterexample"]["guarantees"]
+    ]
     names = options.split()[1].split(",")
     assert rows[: len(names)] == list(zip(names, outcomes.split(), strict=True))
 
 
 def run_for_outcomes(options, store, capsys):
     main(["run", *options.split(), "--nodes", "3", "--seed", "1", "--json", "--store", str(store)])
-    return {row["guarantee"]: row["outcome"] for row in json.loads(capsys.readouterr().out)["story"]["guarantees"]}
+    return {
+        row["guarantee"]: row["outcome"] for row in json.loads(capsys.readouterr().out)["counterexample"]["guarantees"]
+    }
 
 
 def test_a_promise_that_is_not_checked_gets_a_row(tmp_path, capsys):

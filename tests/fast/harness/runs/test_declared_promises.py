@@ -13,7 +13,7 @@ from splitbrain.archive.store import create_run
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.judging.installed_kinds import list_installed_kinds
-from splitbrain.harness.publishing import stories
+from splitbrain.harness.publishing import counterexamples
 from splitbrain.harness.runs.promises import find_promised, find_untested_promises, may_kill_all, promises_of
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.repeat_command import repeat_command
@@ -169,7 +169,7 @@ def test_a_stale_read_does_not_hide_a_bad_update_of_the_same_key(
     _, result = read_and_judge(test, run.path)
     assert any(finding.promised for finding in result.findings) is is_bug
     assert ("does not promise" in result.headline) is not is_bug
-    why = stories.build_run_story(run, result).why
+    why = counterexamples.build_run_counterexample(run, result).why
     assert why is not None
     assert why.promised is is_bug
 

@@ -8,7 +8,7 @@ from splitbrain.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, create_run
 from splitbrain.base import registry
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.judging.run_facts import Failure, find_log_checkers, read_failure
-from splitbrain.harness.publishing import keep, stories
+from splitbrain.harness.publishing import counterexamples, keep
 from splitbrain.harness.runs.read_back import find_unchecked, read_and_judge
 from splitbrain.harness.runs.resolve import resolve, resolve_stored
 from splitbrain.history import Header, History
@@ -146,7 +146,7 @@ def test_a_broken_guarantee_that_was_not_promised_names_the_option_that_promises
     assert result.headline.partition("injected.")[2] == hint
 
 
-def test_the_story_uses_the_option_of_the_system_if_the_workload_has_one_of_the_same_name(tmp_path):
+def test_the_counterexample_uses_the_option_of_the_system_if_the_workload_has_one_of_the_same_name(tmp_path):
     defaults = {option.name: option.default for option in registry.load("systems", "leader-follower").options}
     plan = Plan(options={**defaults, "read": 0.5, "leader-follower-read": "follower"})
     run = create_run(tmp_path, plan)
@@ -156,6 +156,6 @@ def test_the_story_uses_the_option_of_the_system_if_the_workload_has_one_of_the_
             events.append({"process": process, "type": kind, "f": f, "key": "k", "value": value})
     run.history_path.write_text("\n".join([STALE.splitlines()[0], *map(json.dumps, events)]) + "\n")
     _, result = read_and_judge(resolve_stored(run), run.path)
-    why = stories.build_run_story(run, result).why
+    why = counterexamples.build_run_counterexample(run, result).why
     assert why is not None
     assert why.option == "--read follower"

@@ -24,10 +24,10 @@ from splitbrain.interfaces.protocols import Cluster, StopsProcesses
 from splitbrain.interfaces.system import System
 from splitbrain.interfaces.upgrades import Upgrades
 from splitbrain.plan import Plan
-from splitbrain.reports.story import StorySources, build_story
-from splitbrain.reports.story.nodes import describe_versions
+from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
+from splitbrain.reports.counterexample.nodes import describe_versions
 from tests.support import idle_time
-from tests.support.made_histories import Story
+from tests.support.made_histories import Counterexample
 from tests.support.made_runs import result_of, stale_anomaly
 from tests.support.made_servers import make_servers
 
@@ -319,25 +319,25 @@ def test_a_new_version_that_also_exits_without_libfaketime_is_accused():
 
 def make_history(last_steps, *, serves=True):
     """A write, then an upgrade whose nodes get as far as `last_steps`, and a read that misses the write."""
-    story = Story()
+    counterexample = Counterexample()
 
     def add(node, step, version=""):
-        story.event(NEMESIS, "info", UPGRADE, make_upgrade_event(node, step, version).value)
+        counterexample.event(NEMESIS, "info", UPGRADE, make_upgrade_event(node, step, version).value)
 
     for node in NODES:
         add(node, "before", "1.0")
-    story.write(1, 7, node="n1")
+    counterexample.write(1, 7, node="n1")
     for node, step in zip(NODES, last_steps, strict=False):
-        story.wait(1)
+        counterexample.wait(1)
         add(node, "stopping")
         add(node, "started", "1.1")
         if step != "started":
             reported_version = "1.1" if step == "confirmed" else "1.0"
             add(node, step, reported_version)
         if serves and node == "n1":
-            story.write(2, 1, key="other")
-    story.read(1, None, node="n1")
-    return story.history()
+            counterexample.write(2, 1, key="other")
+    counterexample.read(1, None, node="n1")
+    return counterexample.history()
 
 
 def find_upgrade_claim(history):
@@ -365,9 +365,9 @@ def test_a_run_must_show_that_every_node_ran_the_new_version(last_steps, sentenc
 
 
 def test_a_run_without_the_events_of_its_upgrade_shows_none():
-    story = Story()
-    story.write(1, 7)
-    assert describe_claim(story.history()) == "The upgrade never reached n1, n2, n3."
+    counterexample = Counterexample()
+    counterexample.write(1, 7)
+    assert describe_claim(counterexample.history()) == "The upgrade never reached n1, n2, n3."
 
 
 def test_a_run_must_serve_while_the_versions_are_mixed():
@@ -387,16 +387,16 @@ def test_a_run_must_serve_while_the_versions_are_mixed():
 )
 def test_both_versions_must_serve_in_one_mix(serving, has_fault, tolerated):
     """`serving` has the nodes that accept writes before n1, n2 and n3 are replaced."""
-    story = Story()
+    counterexample = Counterexample()
     for replaced, nodes in zip(NODES, serving, strict=True):
         for node in NODES * 6:
             outcome = "ok" if node in nodes else "fail"
-            story.write(1, 7, node=node, end=outcome)
+            counterexample.write(1, 7, node=node, end=outcome)
         if has_fault and replaced == "n1":
-            story.fault("start")
+            counterexample.fault("start")
         for step in ("stopping", "started", "confirmed"):
-            story.event(NEMESIS, "info", UPGRADE, make_upgrade_event(replaced, step, "1.1").value)
-    claim = find_upgrade_claim(story.history())
+            counterexample.event(NEMESIS, "info", UPGRADE, make_upgrade_event(replaced, step, "1.1").value)
+    claim = find_upgrade_claim(counterexample.history())
     assert [gap.is_tolerated for gap in claim.gaps] == tolerated
 
 
@@ -408,11 +408,13 @@ def test_an_exit_says_whether_it_was_the_new_version(started_s, is_new):
     assert verdict.anomalies[0].sentence.startswith("After the upgrade, n1") == is_new
 
 
-def test_the_story_has_the_versions_and_the_upgrade_between_its_operations():
+def test_the_counterexample_has_the_versions_and_the_upgrade_between_its_operations():
     history = make_history(("started",), serves=False)
-    story = build_story(result_of(history, [stale_anomaly(history, key="k")], faults=()), StorySources(history))
-    assert [describe_versions(row) for row in story.nodes[:2]] == [
+    counterexample = build_counterexample(
+        result_of(history, [stale_anomaly(history, key="k")], faults=()), CounterexampleSources(history)
+    )
+    assert [describe_versions(row) for row in counterexample.nodes[:2]] == [
         "1.0 until 1.0 s, then 1.1 (unproven)",
         "1.0 throughout",
     ]
-    assert "n1 is upgraded from version 1.0 to 1.1." in [moment.text for moment in story.moments]
+    assert "n1 is upgraded from version 1.0 to 1.1." in [moment.text for moment in counterexample.moments]

@@ -8,16 +8,16 @@ from xml.etree.ElementTree import Element
 import pytest
 
 from splitbrain.reports.ci.junit import render_junit
-from splitbrain.reports.story import StorySources, build_story
+from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.verdicts.verdict import Outcome
 from tests.support.made_runs import Anomaly, History, Result, Verdict, result_of, stale_anomaly, stale_history
 
 
 def render_suite(result: Result, history: History | None = None) -> Element:
-    story = None
+    counterexample = None
     if history is not None:
-        story = build_story(result, StorySources(history))
-    suites = ElementTree.fromstring(render_junit(result, story))
+        counterexample = build_counterexample(result, CounterexampleSources(history))
+    suites = ElementTree.fromstring(render_junit(result, counterexample))
     assert suites.tag == "testsuites"
     (suite,) = suites
     for name in ("tests", "failures", "errors", "skipped"):
@@ -54,7 +54,7 @@ def test_a_broken_promise_is_a_failure_with_the_sentence() -> None:
     assert (failure.text or "").startswith("key k17: p2 read 3")
 
 
-def test_with_the_history_the_failure_tells_the_story() -> None:
+def test_with_the_history_the_failure_tells_the_counterexample() -> None:
     history = stale_history()
     failure = render_suite(result_of(history, [stale_anomaly(history)]), history).find(".//failure")
     assert failure is not None

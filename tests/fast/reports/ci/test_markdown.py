@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from splitbrain.reports.ci.markdown import escape_markdown, render_markdown
-from splitbrain.reports.story import StorySources, build_story
+from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from tests.support.made_runs import FAULTS, Anomaly, Verdict, result_of, stale_anomaly, stale_history
 
 SUMMARY_BYTES_MAX = 200_000  # GitHub drops a summary above 1 MiB; a job may have several
@@ -26,10 +26,10 @@ def test_a_violation_says_what_broke_and_how_to_repeat_it() -> None:
     assert '"seed":8842' in text
 
 
-def test_the_story_comes_first_if_there_is_one() -> None:
+def test_the_counterexample_comes_first_if_there_is_one() -> None:
     history = stale_history()
     result = result_of(history, [stale_anomaly(history)])
-    text = render_markdown(result, build_story(result, StorySources(history)))
+    text = render_markdown(result, build_counterexample(result, CounterexampleSources(history)))
     assert text.startswith("## ✗ VIOLATION · Answers contradict each other")
     assert re.search(r"### What happened\n\n```text\n.*p2 reads k17.*├.*```", text, re.DOTALL)
     assert "- at least 1 contradiction between answers" in text

@@ -19,10 +19,10 @@ import pytest
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.harness.publishing import keep
+from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.html.page import SCRIPTS
 from splitbrain.reports.html.shell import bundle_scripts
-from splitbrain.reports.story import StorySources, build_story
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import EXIT_CODES
 from tests.support import ROOT
@@ -62,7 +62,7 @@ class ParsedPage(HTMLParser):
 
 
 def render_page(result: Result, history: History | None, **more: Any) -> str:
-    return render_html(Content(result, build_story(result, StorySources(history)), history, **more))
+    return render_html(Content(result, build_counterexample(result, CounterexampleSources(history)), history, **more))
 
 
 @pytest.fixture(scope="module")
@@ -157,9 +157,9 @@ def test_every_outcome_has_a_page(outcome: str) -> None:
     assert 'id="columns"' not in page
 
 
-def test_the_finding_its_story_and_its_reason_come_first(page: str) -> None:
+def test_the_finding_its_counterexample_and_its_reason_come_first(page: str) -> None:
     order = re.findall(r'<(?:section|article)[^>]* id="(\w+)"', page)
-    assert order == ["verdict", "story", "findings", "timeline", "faults", "checkers", "plan"]
+    assert order == ["verdict", "counterexample", "findings", "timeline", "faults", "checkers", "plan"]
     assert re.search(r"<h1[^>]*>Answers contradict each other</h1>", page)
     assert page.count('<li data-n="') == 5
 

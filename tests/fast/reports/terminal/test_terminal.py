@@ -14,10 +14,17 @@ from rich.console import Console
 
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
-from splitbrain.reports.story import Story, StorySources, build_story
-from splitbrain.reports.story.picture import draw_run, draw_story
-from splitbrain.reports.story.structure import GuaranteeRow, LogLine, Moment, NodeRow, RoleSpan, StoryOperation
-from splitbrain.reports.terminal.report import LINES_MAX, format_story, print_verdict
+from splitbrain.reports.counterexample import Counterexample, CounterexampleSources, build_counterexample
+from splitbrain.reports.counterexample.picture import draw_counterexample, draw_run
+from splitbrain.reports.counterexample.structure import (
+    CounterexampleOperation,
+    GuaranteeRow,
+    LogLine,
+    Moment,
+    NodeRow,
+    RoleSpan,
+)
+from splitbrain.reports.terminal.report import LINES_MAX, format_counterexample, print_verdict
 from splitbrain.verdicts.verdict import Outcome
 from tests.support.made_evidence import build_evidence
 from tests.support.made_runs import (
@@ -64,7 +71,7 @@ def render_verdict(
 ) -> str:
     console = make_console(**screen_settings)
     run = write_run(folder / "run", history or stale_history(), result)
-    print_verdict(result, build_story(result, StorySources(history)), run, console, details=details)
+    print_verdict(result, build_counterexample(result, CounterexampleSources(history)), run, console, details=details)
     return output_of(console)
 
 
@@ -196,15 +203,15 @@ def test_a_file_that_somebody_else_recorded_has_no_commands(tmp_path: Path) -> N
     history = stale_history()
     console = make_console()
     result = violation(history, plan={}, repeat="", counts=Counts(operations=5, ok=4, fail=0, info=1))
-    print_verdict(result, build_story(result, StorySources(history)), console=console)
+    print_verdict(result, build_counterexample(result, CounterexampleSources(history)), console=console)
     assert "p2 reads k17" in output_of(console)
     assert "splitbrain" not in output_of(console)
     assert "seed" not in output_of(console)
 
 
-def test_the_story_alone_is_plain_text() -> None:
+def test_the_counterexample_alone_is_plain_text() -> None:
     history = stale_history()
-    text = format_story(build_story(violation(history), StorySources(history)))
+    text = format_counterexample(build_counterexample(violation(history), CounterexampleSources(history)))
     assert text.startswith(" 1  ")
     assert "p2 read 3 after p7 had read 5" in text
     assert "├" in text
@@ -223,8 +230,8 @@ def test_hostile_values_do_nothing_to_the_terminal(tmp_path: Path) -> None:
     result = result_of(history, [anomaly], faults=faults, **fields)
     text = render_verdict(result, history, tmp_path, width=120, details=True)
     assert not CONTROL_CHARACTERS.search(text)
-    story = build_story(result, StorySources(history))
-    assert not CONTROL_CHARACTERS.search(story.to_json().decode())
+    counterexample = build_counterexample(result, CounterexampleSources(history))
+    assert not CONTROL_CHARACTERS.search(counterexample.to_json().decode())
     assert "[bold red]markup[/]" in text
 
 
@@ -241,7 +248,7 @@ def test_a_closed_pipe_is_not_an_error(tmp_path: Path, monkeypatch: pytest.Monke
 
     monkeypatch.setattr(sys, "stdout", ClosedPipe())
     result = violation(stale_history())
-    print_verdict(result, build_story(result, StorySources()), Run(tmp_path))
+    print_verdict(result, build_counterexample(result, CounterexampleSources()), Run(tmp_path))
 
 
 def stale_part(name: str, stale: int, reads: int) -> Verdict:
@@ -308,20 +315,20 @@ def test_the_log_line_of_a_deletion_is_quoted(width: int, place: str) -> None:
             log=LogLine(node="n4", file="n4/server.log", line=6, text="leader"),
         ),
     )
-    story = Story(headline="Lost", summary="", moments=moments)
+    counterexample = Counterexample(headline="Lost", summary="", moments=moments)
     console = make_console(width)
-    print_verdict(violation(stale_history()), story, console=console)
+    print_verdict(violation(stale_history()), counterexample, console=console)
     assert f" log     {place}: {dropped}\n" in output_of(console)
-    assert f"{place}: {dropped}" in format_story(story, width)
+    assert f"{place}: {dropped}" in format_counterexample(counterexample, width)
 
 
 def test_a_full_block_still_says_what_held_under_which_faults() -> None:
     nodes = tuple(NodeRow(node=f"n{n}", roles=(RoleSpan("leader", start_ns=n * MS, stop_ns=9 * MS),)) for n in range(5))
     rows = tuple(GuaranteeRow(guarantee=f"g{n}", outcome="untested", detail="Not checked.") for n in range(LINES_MAX))
-    story = Story(headline="Nothing found", nodes=nodes, guarantees=rows)
+    counterexample = Counterexample(headline="Nothing found", nodes=nodes, guarantees=rows)
     faults = tuple(build_evidence(fault=f"f{n}", kind=f"kind{n}", proven=True) for n in range(20))
     console = make_console(40)
-    print_verdict(result_of(stale_history(), faults=faults), story, console=console)
+    print_verdict(result_of(stale_history(), faults=faults), counterexample, console=console)
     text = " ".join(output_of(console).split())
     assert all(f"{row.guarantee} Not checked." in text for row in rows)
     assert all(f"1 {fault.kind} fault" in text for fault in faults)
@@ -329,10 +336,12 @@ def test_a_full_block_still_says_what_held_under_which_faults() -> None:
 
 def test_the_picture_keeps_the_client_that_saw_the_anomaly() -> None:
     operations = tuple(
-        StoryOperation(index=n, client=f"p{n}", text="read", status="ok", start_event=n, stop_event=9, decisive=n == 4)
+        CounterexampleOperation(
+            index=n, client=f"p{n}", text="read", status="ok", start_event=n, stop_event=9, decisive=n == 4
+        )
         for n in range(5)
     )
-    rows = draw_story(Story(headline="", summary="", operations=operations), 80)[1:]
+    rows = draw_counterexample(Counterexample(headline="", summary="", operations=operations), 80)[1:]
     assert [row.plain.split()[0] for row in rows] == ["p0", "p1", "p4"]
 
 
@@ -342,6 +351,6 @@ def test_the_picture_names_the_services() -> None:
         NodeRow(node="n1", service="postgres-primary", roles=roles),
         NodeRow(node="n2", service="db", roles=roles),
     )
-    rows = draw_run(Story(headline="", summary="", nodes=nodes), end_ns=5, width=80)
+    rows = draw_run(Counterexample(headline="", summary="", nodes=nodes), end_ns=5, width=80)
     assert [row.plain.split()[:2] for row in rows[1:]] == [["postgres-primary", "n1"], ["db", "n2"]]
     assert max(len(row.plain) for row in rows) <= 80

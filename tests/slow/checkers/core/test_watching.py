@@ -11,7 +11,7 @@ from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.history import Header, History
 from splitbrain.randomness.streams import Random
-from tests.support.made_histories import Story
+from tests.support.made_histories import Script
 from tests.support.oracle.faulty_register import register_events
 from tests.support.oracle.guarantees import SUBSETS
 from tests.support.oracle.replicas import Sessions as Replicas
@@ -68,35 +68,35 @@ def test_sessions_are_stopped_only_if_their_whole_history_is_broken(versions, ev
 
 
 def test_versions_that_a_later_answer_discredits_stop_nothing(every_prefix):
-    story = Story(model="session")
-    story.write(1, 1, (1, 9))
-    story.write(1, 2, (1, 2))
-    story.read(1, 2, (1, 2))
-    assert is_broken(Sessions(), story.header, story.events)
-    story.write(1, 3, None)
-    assert not is_broken(Sessions(), story.header, story.events)
-    assert find_stop(Sessions(), story.header, story.events) is None
+    script = Script(model="session")
+    script.write(1, 1, (1, 9))
+    script.write(1, 2, (1, 2))
+    script.read(1, 2, (1, 2))
+    assert is_broken(Sessions(), script.header, script.events)
+    script.write(1, 3, None)
+    assert not is_broken(Sessions(), script.header, script.events)
+    assert find_stop(Sessions(), script.header, script.events) is None
 
 
 def test_a_compare_and_set_that_answers_false_has_replaced_nothing(every_prefix):
-    story = Story(model="cas-register")
-    story.write(1, 1)
-    story.event(1, "invoke", "cas", [1, 2])
-    story.event(1, "ok", "cas", False)
-    story.read(1, 1, None)
-    assert find_stop(Linearizability(), story.header, story.events) is None
+    script = Script(model="cas-register")
+    script.write(1, 1)
+    script.event(1, "invoke", "cas", [1, 2])
+    script.event(1, "ok", "cas", False)
+    script.read(1, 1, None)
+    assert find_stop(Linearizability(), script.header, script.events) is None
 
 
 @pytest.mark.parametrize("writes", [60, 333, 500])
 def test_a_run_is_stopped_at_most_a_quarter_after_its_violation(writes):
-    story = Story(model="register")
+    script = Script(model="register")
     for value in range(writes):
-        story.write(1, value)
-    story.read(2, 0, None)
-    broken_at = len(story.events) - 1
+        script.write(1, value)
+    script.read(2, 0, None)
+    broken_at = len(script.events) - 1
     for value in range(writes, 2 * writes):
-        story.write(1, value)
-    assert broken_at <= find_stop(Linearizability(), story.header, story.events) <= 1.25 * broken_at
+        script.write(1, value)
+    assert broken_at <= find_stop(Linearizability(), script.header, script.events) <= 1.25 * broken_at
 
 
 def test_a_checker_that_needs_the_end_of_a_run_or_its_real_time_cannot_stop_it():

@@ -14,8 +14,8 @@ from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.table import tabulate_history
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
-from splitbrain.reports.story.examples import choose_example
-from splitbrain.reports.story.links import name_transactions
+from splitbrain.reports.counterexample.examples import choose_example
+from splitbrain.reports.counterexample.links import name_transactions
 from splitbrain.verdicts.anomalies import find_kind
 from splitbrain.verdicts.guarantees import BY_NAME, LEVELS
 from tests.support.oracle.rechecked import verify
@@ -259,8 +259,8 @@ def test_a_large_witness_is_confirmed_without_trying_all_orders():
     assert len(anomaly.ops) == 26
 
 
-def test_the_story_numbers_transactions_as_the_checker_does():
-    keys = "abcdefg"  # more transactions than a story shows
+def test_the_counterexample_numbers_transactions_as_the_checker_does():
+    keys = "abcdefg"  # more transactions than a counterexample shows
     events = parse("|".join(f"{number} ok r{keys[number - 1]} w{key}1" for number, key in enumerate(keys)))
     (anomaly,) = judge(events).anomalies
     names = name_transactions(choose_example(History(HEADER, events), find_kind(anomaly.name), [anomaly]))

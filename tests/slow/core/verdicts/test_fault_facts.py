@@ -14,7 +14,7 @@ from splitbrain.harness.faults.process import KILL
 from splitbrain.harness.runs.promises import promises_of
 from splitbrain.harness.shrink.replay import replay
 from splitbrain.history.reader import read_history
-from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start
+from splitbrain.reports.counterexample.faults import describe_fault_end, describe_fault_start
 from splitbrain.verdicts.fault_facts import FAULTS_FILE, encode_facts, find_facts, read_facts
 from tests.support import ROOT
 from tests.support.renamed_faults import DAMAGED_STORE, compare_runs, register_again

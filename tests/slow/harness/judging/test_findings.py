@@ -14,7 +14,7 @@ from splitbrain.harness.judging.installed_kinds import list_installed_kinds
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.harness.runs.promises import promises_of
-from splitbrain.reports.story import StorySources, build_story
+from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.verdicts.result import Result
 from tests.support.second_names import rename_kind, to_first_names
 
@@ -134,7 +134,7 @@ def test_every_built_in_kind_is_judged_and_told_alike_under_a_second_name(
         second = judge_reported(run, Reporter((rename_kind(kind),), guarantees))
         assert second.findings[0].kind.name != kind.name
         assert to_first_names(second) == to_first_names(first), kind.name
-        stories = [build_story(result, StorySources(HISTORY)) for result in (first, second)]
-        assert to_first_names(stories[1]) == to_first_names(stories[0]), kind.name
+        counterexamples = [build_counterexample(result, CounterexampleSources(HISTORY)) for result in (first, second)]
+        assert to_first_names(counterexamples[1]) == to_first_names(counterexamples[0]), kind.name
         answers.add(first.findings[0].promised)
     assert answers >= {True, False}

@@ -13,7 +13,7 @@ from splitbrain.archive.store import Run
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.run_facts import RunFacts
-from splitbrain.harness.publishing.stories import build_run_story
+from splitbrain.harness.publishing.counterexamples import build_run_counterexample
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.promises import promises_of
 from splitbrain.verdicts.anomalies import list_anomalies
@@ -83,5 +83,5 @@ def test_the_anomalies_of_a_weak_setting_are_no_bugs_and_are_told_alike_under_se
     assert all(finding.kind.name.startswith(PREFIX) for finding in second.findings)
     assert to_first_names(second.findings) == to_first_names(first.findings)
     assert second.headline == first.headline
-    stories = [build_run_story(finished.run, result) for result in (first, second)]
-    assert to_first_names(stories[1]) == to_first_names(stories[0])
+    counterexamples = [build_run_counterexample(finished.run, result) for result in (first, second)]
+    assert to_first_names(counterexamples[1]) == to_first_names(counterexamples[0])

@@ -18,7 +18,7 @@ from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import build_plan
 from splitbrain.plan.script import PlannedFault
-from splitbrain.reports.story.faults import describe_fault_start
+from splitbrain.reports.counterexample.faults import describe_fault_start
 from tests.support.leftovers import remove_leftovers
 from tests.support.made_evidence import build_evidence
 

@@ -38,7 +38,7 @@ def finding(tmp_path, monkeypatch, capsys):
 def test_a_finding_is_reduced_to_its_fault_and_both_runs_say_what_was_tried(finding, capsys):
     assert main(["shrink", "--json"]) == 1
     printed = json.loads(capsys.readouterr().out)
-    assert printed["story"]["tried"] == [
+    assert printed["counterexample"]["tried"] == [
         "With 1 of 3 faults, it fails again in 5 of 5 runs.",
         "Needs a partition that cuts off the leader; 0 of 4 runs fail without it.",
     ]
@@ -51,4 +51,4 @@ def test_a_finding_that_has_no_time_to_repeat_is_still_a_finding(finding, capsys
     assert main(["shrink", "--time-limit", "0.001", "--json"]) == 1
     printed = json.loads(capsys.readouterr().out)
     assert (printed["run"], printed["outcome"]) == (str(finding.path), "violation")
-    assert printed["story"]["tried"] == ["No run was made to repeat it. It is still a violation."]
+    assert printed["counterexample"]["tried"] == ["No run was made to repeat it. It is still a violation."]

@@ -1,4 +1,4 @@
-"""`splitbrain shrink` on a real run: the result is minimal, has a story, and comes with a failing test."""
+"""`splitbrain shrink` on a real run: the result is minimal, has a counterexample, and comes with a failing test."""
 
 import gc
 import json
@@ -52,11 +52,11 @@ def test_the_shrunk_run_is_small_and_every_element_is_needed(shrunk):
         assert wanted not in broken_by(edits.without_element(plan, element))
 
 
-def test_the_story_lists_every_operation_and_a_conclusion(shrunk):
-    story = (shrunk.path / "story.txt").read_text()
-    assert len(re.findall(r" s  p\d+ ", story)) == len(shrunk.plan().operations)
-    assert story.splitlines()[-1].startswith("So: ")
-    assert "leads" in story.splitlines()[0]
+def test_the_counterexample_lists_every_operation_and_a_conclusion(shrunk):
+    counterexample = (shrunk.path / "counterexample.txt").read_text()
+    assert len(re.findall(r" s  p\d+ ", counterexample)) == len(shrunk.plan().operations)
+    assert counterexample.splitlines()[-1].startswith("So: ")
+    assert "leads" in counterexample.splitlines()[0]
 
 
 def test_the_test_that_it_writes_fails_until_the_bug_is_gone(shrunk):

@@ -1,4 +1,4 @@
-"""The verdict and the story of a real run fit their schemas, as printed by `--json` and as stored."""
+"""The verdict and the counterexample of a real run fit their schemas, as printed by `--json` and as stored."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from splitbrain.harness.cli import main
 from tests.support import ROOT, json_schema
 
 SCHEMA = ROOT / "docs" / "reference" / "verdict.schema.json"
-STORY = ROOT / "docs" / "reference" / "story.schema.json"
+COUNTEREXAMPLE = ROOT / "docs" / "reference" / "counterexample.schema.json"
 
 
 @pytest.fixture(scope="module")
@@ -35,8 +35,8 @@ def test_the_verdict_of_a_run_fits_the_schema(
     assert list(json_schema.problems(printed, schema, schema)) == []
     stored = json.loads((tmp_path / "latest" / "verdict.json").read_bytes())
     assert list(json_schema.problems(stored, schema, schema)) == []
-    assert {name: value for name, value in printed.items() if name not in ("run", "story")} == stored
-    story = json.loads((tmp_path / "latest" / "story.json").read_bytes())
-    story_schema = json.loads(STORY.read_bytes())
-    assert printed["story"] == story
-    assert list(json_schema.problems(story, story_schema, story_schema)) == []
+    assert {name: value for name, value in printed.items() if name not in ("run", "counterexample")} == stored
+    counterexample = json.loads((tmp_path / "latest" / "counterexample.json").read_bytes())
+    counterexample_schema = json.loads(COUNTEREXAMPLE.read_bytes())
+    assert printed["counterexample"] == counterexample
+    assert list(json_schema.problems(counterexample, counterexample_schema, counterexample_schema)) == []

@@ -7,11 +7,11 @@ import sys
 
 import pytest
 
-from splitbrain.reports.ci.schema import schema_text, story_schema, verdict_schema
+from splitbrain.reports.ci.schema import counterexample_schema, schema_text, verdict_schema
 from tests.support import ROOT
 
 DOCS = ROOT / "docs" / "reference"
-SCHEMAS = {"verdict": verdict_schema, "story": story_schema}
+SCHEMAS = {"verdict": verdict_schema, "counterexample": counterexample_schema}
 
 
 @pytest.mark.parametrize("name", SCHEMAS)
@@ -36,6 +36,6 @@ def test_every_field_has_a_description(name: str) -> None:
 
 
 def test_the_module_prints_a_schema() -> None:
-    argv = [sys.executable, "-m", "splitbrain.reports.ci.schema", "story"]
+    argv = [sys.executable, "-m", "splitbrain.reports.ci.schema", "counterexample"]
     process = subprocess.run(argv, capture_output=True, text=True, timeout=300, check=True)
-    assert process.stdout == schema_text(story_schema())
+    assert process.stdout == schema_text(counterexample_schema())

@@ -34,13 +34,13 @@ import sys
 from pathlib import Path
 
 from splitbrain.archive.store import Run
-from splitbrain.reports.story import StorySources, build_story
+from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.reports.terminal.report import print_verdict
 
 run = Run(Path(sys.argv[1]))
 sys.stdin.read()  # wait until the test has closed the pipe
 result = run.result()
-print_verdict(result, build_story(result, StorySources()), run)
+print_verdict(result, build_counterexample(result, CounterexampleSources()), run)
 sys.exit(7)
 """
 

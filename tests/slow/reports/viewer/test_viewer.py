@@ -52,9 +52,9 @@ def selected(screen: str) -> str:
 def test_two_keys_lead_from_the_runs_to_the_log_line_that_explains_a_failure(
     store: Path, size: tuple[int, int]
 ) -> None:
-    runs, story, logs, back = press(make_viewer(None, store), "", "enter", "enter", "escape escape", size=size)
+    runs, counterexample, logs, back = press(make_viewer(None, store), "", "enter", "enter", "escape escape", size=size)
     assert "lost" in selected(runs)
-    assert "VIOLATION" in story
+    assert "VIOLATION" in counterexample
     assert back == runs
     [dropped] = re.findall(r"dropped \d+ entries after \d+", selected(logs))
     [(file, line)] = re.findall(r"(nodes/\S+), line (\d+)", logs)

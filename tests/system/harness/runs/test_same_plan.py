@@ -66,7 +66,7 @@ def test_one_clock_that_jumps_makes_lease_reads_stale_and_no_other_clock_moves(e
     assert (code, result["outcome"]) == (1, "violation"), (result["reason"], result["verdicts"])
     broken = [verdict["checker"] for verdict in result["verdicts"] if verdict["answer"] == "invalid"]
     assert broken == ["linearizability"]
-    assert "election" in [moment["form"] for moment in result["story"]["moments"]]
+    assert "election" in [moment["form"] for moment in result["counterexample"]["moments"]]
     assert_faults_are_proven(result)
     [jump, reset] = [op.value for op in events if op.type == "ok" and op.f in ("start-clock-skew", "stop-clock-skew")]
     (wrong,) = jump["nodes"]

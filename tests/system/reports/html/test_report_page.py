@@ -25,7 +25,7 @@ from tests.support.made_runs import (
 pytestmark = pytest.mark.browser
 
 
-def test_the_finding_and_its_story_are_on_the_first_screen(opened) -> None:
+def test_the_finding_and_its_counterexample_are_on_the_first_screen(opened) -> None:
     page = opened.page
     heading = page.get_by_role("heading", level=1)
     assert page.title().startswith(f"✗ {heading.inner_text()}")
@@ -38,7 +38,7 @@ def test_the_finding_and_its_story_are_on_the_first_screen(opened) -> None:
     assert page.locator(".picture .op").count() == 4
 
 
-def test_a_line_of_the_story_lights_up_in_the_picture(opened) -> None:
+def test_a_line_of_the_counterexample_lights_up_in_the_picture(opened) -> None:
     page = opened.page
     number = page.locator(".steps li").last.get_attribute("data-n")
     mark = page.locator(f'.picture .n[data-n="{number}"]')
@@ -83,7 +83,7 @@ def test_a_small_screen_needs_no_sideways_scrolling(watched, run_of_6000, width:
     assert page.locator("#canvas").bounding_box()["width"] > 250
 
 
-def test_on_paper_controls_are_gone_and_the_story_stays(opened) -> None:
+def test_on_paper_controls_are_gone_and_the_counterexample_stays(opened) -> None:
     page = opened.page
     page.emulate_media(media="print")
     assert not page.locator("#toolbar").is_visible()

@@ -12,7 +12,7 @@ import pytest
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.show import load_run
 from splitbrain.reports.viewer.filters import select_operations
-from tests.support.browser import FAULTS_Y, LANES_Y, OPERATIONS, STORY_AT_S, page_of
+from tests.support.browser import FAULTS_Y, LANES_Y, OPERATIONS, SCRIPT_AT_S, page_of
 from tests.support.made_runs import MS, Anomaly, History, busy_history, result_of
 
 pytestmark = pytest.mark.browser
@@ -22,7 +22,7 @@ LATENCY_TOP = 96
 
 
 def show_the_write(opened, history: History) -> tuple[float, float]:
-    """Keep only the write of the story, in the one row that is left; returns when it was half way, and its height."""
+    """Keep only the write of the counterexample, in the one row that is left; returns when it was half way, and its height."""
     opened.page.locator("#show-example").click()
     assert opened.kept("p:904 k:k17") == 1
     write = next(op for op in history.events if op.process == 904)
@@ -50,7 +50,7 @@ def test_the_culprit_is_one_click_away(opened) -> None:
     opened.page.locator("#show-example").click()
     opened.until("document.getElementById('details').textContent.includes('gives an anomaly away')")
     start, stop = opened.window()
-    assert start < STORY_AT_S * 1e6 < stop
+    assert start < SCRIPT_AT_S * 1e6 < stop
     assert stop - start < 0.5e6
     assert opened.colours(LANES_Y).get("b3261e", 0) > 200, "outlined in the colour of anomalies"
 
@@ -467,7 +467,7 @@ def test_cycles_and_their_transactions_lead_to_their_place_on_the_timeline(watch
     assert main(["check", str(history), "--html", str(path)]) == 1
     opened = watched()
     page = opened.open(path)
-    page.locator("#story .cycle .wide a").nth(1).click()
+    page.locator("#counterexample .cycle .wide a").nth(1).click()
     opened.until("document.getElementById('details').textContent.includes('append 1 to y')")
     assert "Part of an anomaly" in opened.details() or "This gives an anomaly away" in opened.details()
     page.get_by_text("2 cycles").click()

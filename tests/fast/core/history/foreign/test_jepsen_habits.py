@@ -113,7 +113,7 @@ def test_a_zero_that_cannot_be_the_initial_value_is_a_violation(events, results,
     assert "add --initial" not in text
 
 
-def test_the_story_of_a_register_that_starts_at_zero_blames_the_right_read(check):
+def test_the_counterexample_of_a_register_that_starts_at_zero_blames_the_right_read(check):
     code, text = check({"history.edn": as_edn(f"{READS_ZERO}; {STALE}"), "results.edn": KNOSSOS % (3, "false")})
     assert code == 1
     assert "never written" not in text
@@ -188,7 +188,7 @@ def test_the_actions_of_the_nemesis_become_faults(actions, faults, tmp_path):
     assert not any(window.proven for window in windows)
 
 
-def test_the_story_has_the_fault_and_the_lines_of_the_file(check):
+def test_the_counterexample_has_the_fault_and_the_lines_of_the_file(check):
     partition = nemesis(("start", ISOLATED))
     _, text = check({"history.edn": "\n" + as_edn(f"{partition}; {STALE}")})
     assert "The network cuts n1 off from the other two." in text

@@ -14,7 +14,7 @@ from splitbrain.harness.campaigns.cases import WorkerContext
 from splitbrain.harness.campaigns.hunt import liveness, rounds
 from splitbrain.harness.campaigns.hunt.rounds import Round
 from splitbrain.harness.campaigns.storing import store_run
-from splitbrain.harness.publishing.records import read_story
+from splitbrain.harness.publishing.records import read_counterexample
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve
@@ -60,7 +60,7 @@ def hunt(monkeypatch, tmp_path):
 def test_a_hang_that_reproduces_is_kept_as_a_violation_of_a_declared_limit(hunt, tmp_path, script, anomaly):
     result = hunt(script, script, script)
     assert [(broken.anomaly, broken.guarantee) for broken in result.facts.broken] == [(anomaly, "liveness")]
-    tried = " ".join(read_story(result.run).tried)
+    tried = " ".join(read_counterexample(result.run).tried)
     assert all(words in tried for words in ("chose --recovery-limit 225", "It reproduced", "without faults served"))
     _, checked = read_and_judge(build_test(open_run(result.run.path).plan(), Service()), result.run.path)
     assert checked.outcome == result.outcome == "violation"
@@ -90,7 +90,7 @@ def test_a_rerun_that_recovers_is_kept_if_it_has_another_violation(hunt):
     result = hunt(read_only(), {}, {"lags_s": {"n2": 2}})
     assert "linearizability" in {broken.guarantee for broken in result.facts.broken}
     assert result.run.result().outcome == "violation"
-    assert "Rerun 1 found this violation instead." in read_story(result.run).tried
+    assert "Rerun 1 found this violation instead." in read_counterexample(result.run).tried
 
 
 @pytest.mark.parametrize(
@@ -107,7 +107,7 @@ def test_each_hang_is_followed_by_a_restart_that_loses_no_run(hunt, monkeypatch,
     monkeypatch.setattr(liveness, "restart_servers", restart)
     result = hunt(*[read_only()] * runs)
     assert restart.call_count == restarts
-    assert words in " ".join([result.reason, *read_story(result.run).tried])
+    assert words in " ".join([result.reason, *read_counterexample(result.run).tried])
 
 
 def test_only_called_services_are_restarted_and_only_if_the_faults_allow_it():

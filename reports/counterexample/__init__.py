@@ -1,0 +1,9 @@
+"""Explains what happened in a run and why, as data that all reports render.
+
+Start with `structure.py`, which defines that data, and `build.py`, which lists the steps that produce it.
+"""
+
+from splitbrain.reports.counterexample.build import CounterexampleSources, build_counterexample
+from splitbrain.reports.counterexample.structure import Counterexample
+
+__all__ = ["Counterexample", "CounterexampleSources", "build_counterexample"]

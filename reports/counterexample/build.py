@@ -1,0 +1,442 @@
+"""Builds the counterexample of a run or of a history file.
+
+`build_counterexample` takes these steps:
+
+1. Derive each node's roles and faults over time (`nodes.py`).
+2. Make a group of each finding, the worst first (`groups.py`). Without any, the counterexample says what was tested.
+3. Put the symptoms first, which are easier to understand than the anomalies that prove them (`symptoms.py`).
+4. Choose the simplest example of the most serious group (`examples.py`).
+5. Name the smallest explanation of that example (`explanation.py`).
+6. Select the faults and elections that have to do with the example (`relations.py`), and number them (`moments.py`).
+7. Put into words whether the judge has found it to be a bug.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Container, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from msgspec import ValidationError, convert
+from msgspec.structs import replace
+
+from splitbrain.base.memory import gc_paused
+from splitbrain.base.words import format_number
+from splitbrain.history import History
+from splitbrain.history.servers import Overrun
+from splitbrain.history.upgrades import find_upgrades
+from splitbrain.plan.plan import Service
+from splitbrain.reports.counterexample.calls import ClientCall, label_call
+from splitbrain.reports.counterexample.examples import AnomalyExample, choose_example, find_missed_writes
+from splitbrain.reports.counterexample.explanation import FindDeviations, explain_example
+from splitbrain.reports.counterexample.faults import backdate_fault_ends, find_injections_ns
+from splitbrain.reports.counterexample.groups import group_anomalies, with_counterexample
+from splitbrain.reports.counterexample.guarantees import list_guarantee_rows
+from splitbrain.reports.counterexample.links import build_links, describe_cycle, name_transactions
+from splitbrain.reports.counterexample.logs import LogEvent
+from splitbrain.reports.counterexample.losses import mark_loss, narrow_loss
+from splitbrain.reports.counterexample.moments import Narrator, find_deleted_changes
+from splitbrain.reports.counterexample.nodes import build_node_rows, with_fault_starts
+from splitbrain.reports.counterexample.observers import add_observers
+from splitbrain.reports.counterexample.recoveries import find_slow_recoveries
+from splitbrain.reports.counterexample.relations import Relations, find_deletion
+from splitbrain.reports.counterexample.services import with_services
+from splitbrain.reports.counterexample.shards import select_shards
+from splitbrain.reports.counterexample.structure import (
+    AnomalyGroup,
+    Counterexample,
+    CounterexampleOperation,
+    Moment,
+    NodeRow,
+    Why,
+)
+from splitbrain.reports.counterexample.symptoms import regroup
+from splitbrain.reports.strength import list_untested
+from splitbrain.reports.text import SENTENCE_LIMIT, TITLE_LIMIT, sanitize
+from splitbrain.verdicts.anomalies import find_kind, list_anomalies, merge_symptoms
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.verdict import AnomalyKind
+
+NODES_MAX: Final = 1000
+"""A stored plan is not trusted. If it claims more nodes than this, its count is ignored."""
+_HEADLINES_WITHOUT_FINDING: Final = {
+    "valid": "Nothing found",
+    "inconclusive": "The checkers could not decide",
+    "untested": "This run proves nothing",
+    "infrastructure": "The run failed",
+    "harness": "splitbrain itself failed",
+}
+
+
+@dataclass(frozen=True)
+class CounterexampleSources:
+    """What a counterexample is built from, besides the result. Every field is optional.
+
+    Attributes:
+        history: None if it cannot be read.
+        events: The events in the nodes' logs, by time.
+        tried: What experiments showed about the cause, as sentences.
+        needed_faults: The ids of the faults that were enough to repeat the failure; None if it was not repeated.
+        slow_stops: The stops that ended with a kill.
+        find_deviations: Tries single deviations on a key of the history. That takes checkers, which reports lack.
+    """
+
+    history: History | None = None
+    events: Sequence[LogEvent] = ()
+    tried: Sequence[str] = ()
+    needed_faults: Sequence[str] | None = None
+    slow_stops: Sequence[Overrun] = ()
+    find_deviations: FindDeviations = lambda _key: ()
+
+
+@gc_paused()
+def build_counterexample(result: Result, sources: CounterexampleSources) -> Counterexample:
+    """Explain what broke in a run and why. If nothing broke, say what was tested.
+
+    Raises:
+        TimeIsUp: The caller's deadline passed while the history was searched.
+    """
+    history = sources.history
+    operations = None
+    if history is not None:
+        operations = history.operations
+        result = replace(result, faults=backdate_fault_ends(result.faults, history.fault_events))
+    nodes = _build_node_rows(result, sources)
+    groups = group_anomalies(result, operations, nodes)
+    if not groups:
+        return Counterexample(
+            headline=_make_headline_without_finding(result),
+            summary=sanitize(result.headline, SENTENCE_LIMIT),
+            nodes=tuple(nodes.values()),
+            forced_kills=_list_forced_kills(result, sources),
+            guarantees=list_guarantee_rows(result),
+            untested=tuple(list_untested(result)),
+        )
+
+    symptom_examples: Mapping[str, Sequence[AnomalyExample]] = {}
+    if history is not None:
+        groups, symptom_examples = regroup(groups, result, history.operations, nodes)
+    # Beside a violation, only the rows of the guarantees speak of unclear anomalies.
+    unclear = {finding.kind.name for finding in merge_symptoms(result) if finding.is_unclear}
+    if groups[0].name not in unclear:
+        groups = [group for group in groups if group.name not in unclear]
+    worst_kind = _find_group_kind(result, groups[0])
+    if worst_kind.is_lost_write:
+        groups[0] = _with_covered_writes(groups[0], sources)
+
+    example = _choose_example(result, sources, groups[0], symptom_examples)
+    if example is None or history is None:
+        summary = _find_first_sentence(result, groups[0])
+        counterexample = Counterexample(headline=groups[0].headline, summary=summary, nodes=tuple(nodes.values()))
+    else:
+        if worst_kind.witness == "missed change":
+            groups[0] = with_counterexample(groups[0], example.decisive, nodes)
+        relations = _relate(example, result, sources, history, nodes)
+        smallest = explain_example(relations, worst_kind, groups[0].keys, history.operations, sources.find_deviations)
+        if smallest.example is not example:
+            relations = _relate(smallest.example, result, sources, history, nodes)
+        counterexample = _tell_example(relations, smallest.text, groups[0], result, history)
+        counterexample = with_services(
+            replace(counterexample, headline=smallest.headline or counterexample.headline), relations
+        )
+    advice = [sanitize(verdict.advice) for verdict in result.verdicts if verdict.answer == "invalid" and verdict.advice]
+    return replace(
+        counterexample,
+        headline=f"Unclear: {counterexample.headline}" if groups[0].name in unclear else counterexample.headline,
+        explanation=" ".join([counterexample.explanation, *advice]).strip(),
+        why=_explain_group(result, groups[0]),
+        tried=tuple(sanitize(sentence) for sentence in sources.tried),
+        forced_kills=_list_forced_kills(result, sources),
+        groups=tuple(groups),
+        guarantees=list_guarantee_rows(result),
+        untested=tuple(list_untested(result)),
+    )
+
+
+def _build_node_rows(result: Result, sources: CounterexampleSources) -> dict[str, NodeRow]:
+    """Build a row for each node of the plan, or else for each node that a fault or a log names."""
+    count = result.plan.get("nodes")
+    if isinstance(count, int) and 0 < count <= NODES_MAX:
+        names = [f"n{number}" for number in range(1, count + 1)]
+    else:
+        hit_nodes = {node for fault in result.faults for node in fault.nodes}
+        logging_nodes = {event.node for event in sources.events}
+        names = sorted(hit_nodes | logging_nodes)
+    upgrades = {} if sources.history is None else find_upgrades(sources.history.fault_events)
+    rows = build_node_rows(names, sources.events, result.faults, result.duration_ns, upgrades)
+    return {row.node: row for row in _with_service_names(rows, result)}
+
+
+def _with_service_names(rows: Sequence[NodeRow], result: Result) -> Sequence[NodeRow]:
+    try:
+        services = convert(result.plan.get("services"), list[Service])
+    except ValidationError:
+        return rows  # the plan gives no roles
+    if len(services) != len(rows):
+        return rows
+    pairs = zip(rows, services, strict=True)
+    return [replace(row, service=sanitize(service.name), is_behind=not service.is_called) for row, service in pairs]
+
+
+def _list_forced_kills(result: Result, sources: CounterexampleSources) -> tuple[str, ...]:
+    """Describe the kills that nobody planned. Equal ones share a sentence."""
+    kills = Counter(overrun.detail for overrun in sources.slow_stops)
+    for fault in result.faults:
+        for node in fault.killed_to_heal:
+            kills[f"{node} had its server killed to end the fault {fault.kind}."] += 1
+    sentences = [text if count == 1 else f"{text} That happened {count} times." for text, count in kills.items()]
+    return tuple(sanitize(sentence) for sentence in sentences)
+
+
+def _with_covered_writes(group: AnomalyGroup, sources: CounterexampleSources) -> AnomalyGroup:
+    """Add to a group of lost writes how many more a node deleted, which no read could notice."""
+    if group.limit or sources.history is None:
+        return group
+    deleted = find_deleted_changes(sources.history.operations, sources.events)
+    covered = deleted.difference(group.ops)
+    if not covered:
+        return group
+    return replace(group, more=f"another {format_number(len(covered))} were deleted, but later writes cover them")
+
+
+def _find_group_kind(result: Result, group: AnomalyGroup) -> AnomalyKind:
+    for symptom in result.symptoms:
+        if symptom.kind.name == group.name:
+            return symptom.kind
+    return find_kind(group.name, group.guarantee, result.verdicts)
+
+
+def _explain_group(result: Result, group: AnomalyGroup) -> Why | None:
+    for finding in (*merge_symptoms(result), *result.findings):
+        if finding.kind.name == group.name:
+            if finding.is_unclear:
+                reason = sanitize(finding.reason)
+                text = f"This is neither a bug nor a pass: {reason}."
+                return Why(promised=False, text=text, reason=reason, is_unclear=True)
+            return _format_why(finding.promised, finding.reason, finding.option, finding.remedy)
+    return None
+
+
+def _format_why(promised: bool | None, reason: str, option: str, remedy: str) -> Why | None:
+    if promised is None:
+        return None
+    reason = sanitize(reason)
+    if promised:
+        return Why(promised=True, text="This is a bug: the configuration promises it.", reason=reason)
+    if not remedy:
+        return Why(promised=False, text=f"This configuration does not promise it: {reason}.", reason=reason)
+    option = sanitize(option, limit=80)
+    remedy = sanitize(remedy, limit=80)
+    return Why(promised=False, text=f"With {option}, {reason}.", reason=reason, option=option, remedy=remedy)
+
+
+def _find_first_sentence(result: Result, group: AnomalyGroup) -> str:
+    """Return the sentence of the group's first anomaly, or else of any."""
+    anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
+    candidates = [anomaly for anomaly in anomalies if anomaly.name == group.name] or anomalies
+    return sanitize(candidates[0].sentence, SENTENCE_LIMIT) if candidates else ""
+
+
+# ── choosing the example ─────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _choose_example(
+    result: Result,
+    sources: CounterexampleSources,
+    group: AnomalyGroup,
+    symptom_examples: Mapping[str, Sequence[AnomalyExample]],
+) -> AnomalyExample | None:
+    """Return the simplest example of a group; None if it has no operations, as when a server has exited."""
+    history = sources.history
+    if history is None:
+        return None
+    anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
+    keys = [anomaly.key for anomaly in anomalies if anomaly.ops]
+    breaks_linearizability = any(anomaly.guarantee == "linearizability" for anomaly in anomalies)
+    # Our own searches compare the events of different clients, which a history in session order does not allow.
+    has_total_order = history.header.order != "session"
+
+    candidates = list(symptom_examples.get(group.name, ()))
+    kind = _find_group_kind(result, group)
+    if early := [anomaly for anomaly in anomalies if anomaly.name == group.name and anomaly.proven_ns is not None]:
+        anomalies = early  # an exemption may cover any other example
+    elif kind.is_lost_write and has_total_order:
+        missing_since = partial(_find_loss_ns, lost_writes=set(group.ops), events=sources.events)
+        candidates += find_missed_writes(history, keys, missing_since)
+    elif kind.witness == "missed change" and breaks_linearizability and has_total_order:
+        candidates += find_missed_writes(history, keys, missing_since=lambda _: 0)
+    own_anomalies = [anomaly for anomaly in anomalies if anomaly.name == group.name]
+    candidates += find_slow_recoveries(history, own_anomalies, result.faults)
+
+    # The cases of a symptom take the place of the anomalies with its name.
+    example = choose_example(history, kind, () if group.name in symptom_examples else anomalies, candidates)
+    if example is None:
+        return None
+    example = add_observers(history.operations, example)
+    if has_total_order:
+        example = narrow_loss(history.operations, example)
+    return mark_loss(example, kind)
+
+
+def _find_loss_ns(write: ClientCall, lost_writes: Container[int], events: Sequence[LogEvent]) -> int | None:
+    """Return when a write was deleted; 0 if only the final reads show that it is gone; None if nothing does."""
+    deletion = find_deletion(write, events)
+    if deletion is not None:
+        return deletion.time_ns
+    return 0 if write.index in lost_writes else None
+
+
+# ── showing the example ──────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _relate(
+    example: AnomalyExample,
+    result: Result,
+    sources: CounterexampleSources,
+    history: History,
+    nodes: Mapping[str, NodeRow],
+) -> Relations:
+    is_foreign = not result.plan and not history.header.splitbrain  # other tools do not prove their faults
+    return Relations(
+        example=example,
+        faults=[fault for fault in result.faults if fault.proven or is_foreign],
+        events=select_shards(sources.events, example, history),
+        has_shards=any(event.shard for event in sources.events),
+        nodes=nodes,
+        needed_faults=sources.needed_faults,
+    )
+
+
+def _tell_example(
+    relations: Relations, explanation: str, worst_group: AnomalyGroup, result: Result, history: History
+) -> Counterexample:
+    """Build the parts of the counterexample that depend on its example."""
+    example = relations.example
+    names = name_transactions(example)
+    narrator = Narrator(
+        operations=history.operations,
+        relations=relations,
+        names=names,
+        injected_ns=find_injections_ns(history.fault_events),
+    )
+    moments = tuple(map(_mark_ambiguous_time, narrator.build_moments()))
+    links = build_links(example, names)
+
+    if links:
+        summary = conclusion = describe_cycle(links)
+    else:
+        summary = example.summary
+        # If the line of the decisive operation already says what is wrong, no conclusion repeats it.
+        conclusion = "" if example.ending else example.summary
+    if not conclusion and not explanation and not relations.is_explained:
+        conclusion = _find_other_cause(result, example)
+
+    headline = worst_group.headline
+    if len(example.calls) == 1:
+        headline = sanitize(_find_group_kind(result, worst_group).alone, TITLE_LIMIT) or headline
+    return Counterexample(
+        headline=headline,
+        summary=summary,
+        moments=moments,
+        conclusion=conclusion,
+        explanation=explanation,
+        operations=_build_operations(example, names, moments, history),
+        links=links,
+        nodes=_fit_nodes_to_moments(relations.nodes.values(), moments),
+    )
+
+
+def _mark_ambiguous_time(moment: Moment) -> Moment:
+    if moment.log is None or not moment.log.is_time_ambiguous:
+        return moment
+    return replace(moment, text=f"{moment.text} (Clock skew makes this time ambiguous.)")
+
+
+def _find_other_cause(result: Result, example: AnomalyExample) -> str:
+    """Return what else may have caused the anomaly according to its checker, such as a client that retries."""
+    for numbered in list_anomalies(result):
+        if numbered.anomaly.culprit == example.decisive.index and numbered.anomaly.other_cause:
+            return sanitize(numbered.anomaly.other_cause)
+    return ""
+
+
+def _build_operations(
+    example: AnomalyExample, names: Mapping[int, str], moments: Sequence[Moment], history: History
+) -> tuple[CounterexampleOperation, ...]:
+    moment_numbers = {moment.operation: moment.number for moment in moments}
+    operations = []
+    for call in example.calls:
+        is_decisive = call is example.decisive
+        missing_value = example.value if is_decisive and call.result is not None else ""
+        operation = CounterexampleOperation(
+            index=call.index,
+            client=call.client,
+            name=names.get(call.index, ""),
+            text=label_call(call, missing_value),
+            status=call.status,
+            start_event=call.index,
+            stop_event=call.end,
+            moment=moment_numbers.get(call.index, 0),
+            node=call.node,
+            start_ns=call.start_ns,
+            stop_ns=call.stop_ns,
+            decisive=is_decisive,
+            lines=_find_file_lines(call, history),
+        )
+        operations.append(operation)
+    return tuple(operations)
+
+
+def _find_file_lines(call: ClientCall, history: History) -> tuple[int, ...]:
+    """Return the lines of another tool's file that hold an operation's invocation and completion."""
+    lines = set()
+    for index in (call.index, call.end):
+        if index is not None and 0 <= index < len(history.lines):
+            lines.add(history.lines[index])
+    return tuple(sorted(lines))
+
+
+def _fit_nodes_to_moments(rows: Iterable[NodeRow], moments: Sequence[Moment]) -> tuple[NodeRow, ...]:
+    """Give the nodes their places in the picture, and let their faults begin when the moments say."""
+    places = _assign_places(moments)
+    starts_ns = {moment.fault: moment.time_ns or 0 for moment in moments if moment.form == "fault"}
+    return tuple(replace(with_fault_starts(row, starts_ns), place=places.get(row.node, 0)) for row in rows)
+
+
+def _assign_places(moments: Sequence[Moment]) -> dict[str, int]:
+    """Number the nodes for the picture, from 1.
+
+    An actor answered, led or deleted entries, and a victim was the only target of a fault. Nodes that are both come
+    first, then the other actors, then the other victims, each in the order of the counterexample.
+    """
+    actors: list[str] = []
+    victims: list[str] = []
+    for moment in moments:
+        if moment.form not in ("fault", "lifted"):
+            actors += moment.nodes
+        elif moment.form == "fault" and len(moment.nodes) == 1:
+            victims += moment.nodes
+    acting_victims = [node for node in victims if node in actors]
+    ordered = dict.fromkeys(acting_victims + actors + victims)
+    return {node: place for place, node in enumerate(ordered, 1)}
+
+
+# ── what was not found ───────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _make_headline_without_finding(result: Result) -> str:
+    if result.outcome == "untested" and not result.plan:
+        return "This history proves nothing"
+    headline = _HEADLINES_WITHOUT_FINDING.get(result.outcome) or sanitize(result.headline, TITLE_LIMIT)
+    if result.outcome != "valid":
+        return headline
+    if result.interrupted:
+        return f"{headline}, but the run was interrupted"
+    if result.plan and not result.faults:
+        return f"{headline}, but no fault was injected"
+    caveats = dict.fromkeys(sanitize(gap.caveat, limit=100) for gap in result.gaps if gap.caveat)
+    if result.faults and caveats:
+        return f"{headline}, but {' and '.join(caveats)}"
+    return headline

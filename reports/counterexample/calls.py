@@ -1,0 +1,373 @@
+"""Reads one client operation from the history's columns, and describes it in the present tense.
+
+p5 writes 1543 to k8. n2 says "done".
+p5 reads k8 from n4: nothing there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from splitbrain.base.words import join_words
+from splitbrain.history import Operations
+from splitbrain.history.op import Version, process_name
+from splitbrain.history.operations import NEVER
+from splitbrain.history.scans import SCANS
+from splitbrain.reports.counterexample.delivery import describe_operation, describe_revision
+from splitbrain.reports.rows import read_status
+from splitbrain.reports.text import (
+    LABEL_LIMIT,
+    WORD_LIMIT,
+    format_json,
+    format_key,
+    format_name,
+    format_value,
+    sanitize,
+)
+
+VALUE_MAX: Final = 30
+LABEL_MAX: Final = 20
+STEPS_MAX: Final = 2
+"""How many steps of a transaction a sentence names, unless it is known which keys matter."""
+RELEVANT_STEPS_MAX: Final = 5
+KEY_READS: Final = frozenset({"read", "get", "r", "rr", "rp"})
+"""Operations and steps that only look up keys. Unlike `history.functions.READS`, this leaves out queues and logs."""
+_ON_KEYS: Final = frozenset({"read", "read-at", "write", "cas", "get", "put", "delete", "append"})
+"""Operations whose key is called a key, and not a queue or a lock."""
+_CHANGE_PHRASES: Final = {  # what the client does, and where
+    "write": ("writes {value}", " to {key}"),
+    "put": ("writes {value}", " to {key}"),
+    "append": ("appends {value}", " to {key}"),
+    "add": ("adds {value}", " to {key}"),
+    "remove": ("removes {value}", " from {key}"),
+    "enqueue": ("puts {value}", " into {key}"),
+    "push": ("pushes {value}", " onto {key}"),
+    "increment": ("adds {value}", " to {key}"),
+    "release": ("releases lock", " {key} with token {value}"),
+}
+
+
+class ClientCall(msgspec.Struct, frozen=True):
+    """One client operation, with its invocation and its completion in one record.
+
+    Attributes:
+        row: Its row in `Operations`.
+        index: The index of its invocation event.
+        end: The index of its completion event; None if there is none.
+        response: The index of the event by which it had certainly ended; NEVER if it is indeterminate.
+        argument, result: The values of the invocation and of the completion.
+        status: "ok", "fail", "info" or "running".
+        node: The node that it was sent to; "" if that is unknown.
+        start_ns, stop_ns: None if the history has no times. An indeterminate operation has no `stop_ns`.
+        version: The (generation, log index) that the system reported, if any.
+    """
+
+    row: int
+    index: int
+    end: int | None
+    response: int
+    process: Any
+    f: str
+    key: Any
+    argument: Any
+    result: Any
+    status: str
+    node: str
+    start_ns: int | None
+    stop_ns: int | None
+    version: Version | None
+
+    @property
+    def client(self) -> str:
+        """The client's display name, such as "p5"."""
+        return sanitize(process_name(self.process), limit=12)
+
+    @property
+    def is_read(self) -> bool:
+        """Whether it is read-only. A transaction is if all its steps are."""
+        if self.f == "txn" and isinstance(self.argument, list):
+            return all(step[0] in KEY_READS for step in self.argument if isinstance(step, list) and step)
+        return self.f in KEY_READS
+
+    @property
+    def is_indeterminate(self) -> bool:
+        """Whether it is unknown if it took effect."""
+        return self.status not in ("ok", "fail")
+
+
+def read_call(operations: Operations, row: int) -> ClientCall:
+    """Gather one row of the history's columns into a record."""
+    node = operations.names[operations.node.item(row)]
+    response = operations.response.item(row)
+    version = (operations.generation.item(row), operations.log_index.item(row))
+    return ClientCall(
+        row=row,
+        index=operations.invoke.item(row),
+        end=_none_if_negative(operations.completion.item(row)),
+        response=response,
+        process=operations.names[operations.process.item(row)],
+        f=operations.fs[operations.f.item(row)],
+        key=operations.keys[operations.key.item(row)],
+        argument=operations.values[operations.argument.item(row)],
+        result=operations.values[operations.result.item(row)],
+        status=read_status(operations, row),
+        node="" if node is None else sanitize(str(node), LABEL_LIMIT),
+        start_ns=_none_if_negative(operations.invoke_ns.item(row)),
+        stop_ns=None if response == NEVER else _none_if_negative(operations.response_ns.item(row)),
+        version=version if min(version) >= 0 else None,
+    )
+
+
+def _none_if_negative(number: int) -> int | None:
+    """The columns mark a missing number with a negative one."""
+    return None if number < 0 else number
+
+
+def format_call_value(value: Any) -> str:
+    """Format a value for a sentence. A long list is shortened to its last elements."""
+    if value is None:
+        return "nothing"
+    if isinstance(value, list | tuple) and len(format_json(value)) > VALUE_MAX:
+        last_elements = ", ".join(format_value(element, 12) for element in value[-3:])
+        return f"[… {last_elements}]"
+    return format_value(value, VALUE_MAX)
+
+
+def label_call(call: ClientCall, missing: str = "") -> str:
+    """Name an operation in a few words, for a picture: "write 1543", "read: nothing".
+
+    Args:
+        missing: The element that a list or a set should have shown, and did not: "read: no 1543".
+    """
+    if missing and isinstance(call.result, list | tuple) and call.f in ("read", "txn"):
+        return f"read: no {missing}"
+    if call.f == "txn":
+        return "transaction"
+    if action := describe_operation(call.f, call.argument, call.result):
+        return call.f if len(action) > LABEL_MAX else action
+    if call.f in ("read", "get"):
+        return f"read: {format_call_value(call.result)}" if call.status == "ok" else "read"
+    if call.f == "cas" and _has_length(call.argument, 2):
+        return f"change to {format_call_value(call.argument[1])}"
+    if call.f == "write" and call.argument is None and call.key is not None:
+        return "delete"
+    label = sanitize(call.f, WORD_LIMIT)
+    if call.argument is not None and call.f != "acquire":
+        label += f" {format_call_value(call.argument)}"
+    if call.status == "ok" and call.result not in (None, call.argument):
+        label += f": {format_call_value(call.result)}"
+    return label
+
+
+# ── sentences ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+class _Predicate(NamedTuple):
+    """A sentence without its subject, such as `writes 5 to k1` and `. n2 says "done".`.
+
+    The two parts are separate because a counterexample may replace the answer with what is wrong about it.
+    """
+
+    action: str
+    answer: str = "."
+
+
+def describe_call(call: ClientCall, ending: str = "", name: str = "", keys: Collection[Any] = ()) -> str:
+    """Say what a client did and which answer it got.
+
+    Args:
+        ending: Replaces the description of the answer. It begins with its own punctuation.
+        name: The subject, such as "T1" for a transaction. By default it is the client.
+        keys: For a transaction or a drain, the keys to mention.
+    """
+    if not ending and call.status == "ok" and call.version:
+        _, revision = call.version
+        ending = describe_revision(call.f, call.result, revision)
+    predicate = _build_predicate(call, keys)
+    return f"{name or call.client} {predicate.action}{ending or predicate.answer}"
+
+
+def _build_predicate(call: ClientCall, keys: Collection[Any]) -> _Predicate:
+    if action := describe_operation(call.f, call.argument, call.result, keys):  # on a log or a watch stream
+        if call.status == "ok" and call.f not in ("send", "txn"):
+            return _Predicate(action)
+        return _Predicate(action, _describe_answer(call))
+    if call.f == "txn" and isinstance(call.argument, list):
+        if call.is_read and call.status == "ok":
+            return _Predicate(_describe_steps(call, keys))
+        return _Predicate(_describe_steps(call, keys), _describe_answer(call))
+
+    key = _name_object(call)
+    is_delete = call.f == "delete" or (call.f == "write" and call.argument is None)
+    if is_delete and key:
+        return _Predicate(f"deletes {key}", _describe_answer(call))
+    if call.f == "read-at":
+        return _describe_read(call, f"{key} as of revision {call.argument}")
+    if call.f in ("read", "get"):
+        return _describe_read(call, key)
+    if call.f == "cas" and _has_length(call.argument, 2):
+        return _describe_cas(call, key)
+    if call.f == "transfer" and isinstance(call.argument, dict) and call.argument.keys() == {"from", "to", "amount"}:
+        amount, source, destination = (format_call_value(call.argument[name]) for name in ("amount", "from", "to"))
+        return _Predicate(f"transfers {amount} from {source} to {destination}", _describe_answer(call))
+    if call.f == "acquire" and not call.is_indeterminate:
+        return _describe_acquire(call, key)
+    if call.f in _CHANGE_PHRASES and call.argument is not None:
+        return _describe_change(call, key)
+    return _describe_retrieval(call, key) or _describe_unknown(call, key)
+
+
+def _name_object(call: ClientCall) -> str:
+    if call.key is None:
+        return ""
+    return format_key(call.key) if call.f in _ON_KEYS else format_name(call.key, 24)
+
+
+def _describe_read(call: ClientCall, key: str) -> _Predicate:
+    action = "reads" + _optional(" ", key) + _optional(" from ", call.node)
+    if call.status != "ok":
+        return _Predicate(action, _describe_answer(call))
+    if call.result is None:
+        return _Predicate(action, ": nothing there.")
+    return _Predicate(action, f": {format_call_value(call.result)}.")
+
+
+def _describe_cas(call: ClientCall, key: str) -> _Predicate:
+    old, new = map(format_call_value, call.argument)
+    change = f"{_optional(' ', key)} from {old} to {new}"
+    if call.status == "fail" and _has_length(call.result, 3):  # [old, new, the value that it found]
+        return _Predicate(f"wants to change{change}", f", but finds {format_call_value(call.result[2])}.")
+    return _Predicate(f"changes{change}", _describe_answer(call))
+
+
+def _describe_acquire(call: ClientCall, key: str) -> _Predicate:
+    lock = "lock" + _optional(" ", key)
+    if call.status == "fail":
+        return _Predicate(f"asks for {lock}", ", but it is held.")
+    action = f"gets {lock}" + _optional(" from ", call.node)
+    if call.result is None or call.result == call.argument:
+        return _Predicate(action)
+    return _Predicate(action, f", with token {format_call_value(call.result)}.")
+
+
+def _describe_change(call: ClientCall, key: str) -> _Predicate:
+    template, place = _CHANGE_PHRASES[call.f]
+    if key or "{value}" in place:
+        template += place
+    action = template.format(value=format_call_value(call.argument), key=key)
+    if call.f == "increment" and call.status == "ok" and isinstance(call.result, int):
+        source = _optional(" from ", call.node)
+        return _Predicate(action, f" and gets {format_call_value(call.result)}{source}.")
+    return _Predicate(action, _describe_answer(call))
+
+
+def _describe_retrieval(call: ClientCall, key: str) -> _Predicate | None:
+    """Describe what a client got from a set, a stack, a queue or a generator of ids; None for any other operation."""
+    match call.f, call.status:
+        case "contains", "ok":
+            verb = "finds" if call.result else "does not find"
+            return _Predicate(f"{verb} {format_call_value(call.argument)} in {key or 'the set'}")
+        case "pop", "ok":
+            return _Predicate(f"pops {format_call_value(call.result)} from {key or 'the stack'}")
+        case "dequeue", "ok" if call.result is not None:
+            return _Predicate(f"takes {format_call_value(call.result)} out of {key or 'the queue'}")
+        case "dequeue", "ok" | "fail":
+            return _Predicate(f"finds {key or 'the queue'}", " empty.")
+        case "generate", "ok":
+            return _Predicate(f"gets {format_call_value(call.result)}" + _optional(" for ", key))
+    return None
+
+
+def _describe_unknown(call: ClientCall, key: str) -> _Predicate:
+    """Describe an operation for which there are no special words."""
+    action = f"asks for {sanitize(call.f, WORD_LIMIT)}"
+    if call.argument is not None:
+        action += f" {format_call_value(call.argument)}"
+    action += _optional(" of ", key)
+    if call.status == "ok" and call.result != call.argument:
+        return _Predicate(action, f": {format_call_value(call.result)}.")
+    return _Predicate(action, _describe_answer(call))
+
+
+def _describe_answer(call: ClientCall) -> str:
+    """Describe the outcome, as the end of a sentence."""
+    if call.status == "ok":
+        return f'. {call.node or "The system"} says "done".'
+    if call.status == "fail":
+        return ", but the transaction fails." if call.f == "txn" else ", but is refused."
+    return ", and gets no answer."
+
+
+def _optional(prefix: str, name: str) -> str:
+    """Return the name after its prefix, such as " from n2"; "" if there is no name."""
+    return prefix + name if name else ""
+
+
+def _has_length(value: Any, length: int) -> bool:
+    return isinstance(value, list | tuple) and len(value) == length
+
+
+# ── the steps of transactions ────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _describe_steps(call: ClientCall, keys: Collection[Any]) -> str:
+    """Describe the steps of a transaction that touch these keys, or else its first steps."""
+    has_results = call.status == "ok" and isinstance(call.result, list)
+    raw_steps = call.result if has_results else call.argument
+    steps = normalize_steps(raw_steps)
+    limit = STEPS_MAX
+    relevant_steps = [step for step in steps if _is_relevant(step, keys)]
+    if relevant_steps:
+        steps = relevant_steps
+        limit = RELEVANT_STEPS_MAX
+    phrases = [describe_transaction_step(step) for step in steps[:limit]]
+    if len(steps) > limit:
+        return f"{' and '.join(phrases)}, and {len(raw_steps) - limit} more"
+    return join_words(phrases) if phrases else ""
+
+
+def _is_relevant(step: list[Any], keys: Collection[Any]) -> bool:
+    """Whether a step may touch one of these keys."""
+    f, step_key, _ = step
+    for key in keys:
+        if f in SCANS or step_key == key:
+            return True
+        # A certificate names what a predicate read of x as {"key": "x", "is": …}.
+        if isinstance(key, dict) and step_key == key.get("key"):
+            return True
+    return False
+
+
+def normalize_steps(steps: Any) -> list[list[Any]]:
+    """Return a transaction's well-formed steps as [function, key, value]."""
+    if not isinstance(steps, list | tuple):
+        return []
+    normalized = []
+    for step in steps:
+        if _has_length(step, 3):
+            normalized.append(list(step))
+        elif _has_length(step, 2):
+            normalized.append([*step, None])  # Elle omits the value of an empty read
+    return normalized
+
+
+def describe_transaction_step(step: list[Any]) -> str:
+    """Say what one step of a transaction did: "appends 1 to k43"."""
+    f, key, value = step
+    if f == "rr" and isinstance(key, list) and len(key) == 2:  # a range read
+        first, last = (format_name(bound, 24) for bound in key)
+        if value == {}:
+            return f"finds no key from {first} to {last}"
+        return f"reads the keys {first} to {last}: {format_call_value(value)}"
+    if f == "rp" and isinstance(key, list) and len(key) == 2:  # a predicate read
+        condition = " ".join(format_name(part, 24) for part in key)
+        if value == {}:
+            return f"finds no key with a value {condition}"
+        return f"reads all keys with a value {condition}: {format_call_value(value)}"
+    if f in KEY_READS:
+        return f"reads {format_key(key)}: {format_call_value(value)}"
+    verb = "appends" if f == "append" else "writes"
+    return f"{verb} {format_call_value(value)} to {format_key(key)}"

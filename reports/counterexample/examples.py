@@ -1,0 +1,350 @@
+"""Chooses the example for a run's counterexample: the simplest one that shows the worst finding.
+
+The checkers' anomalies are candidates, and `_Complexity` ranks them. A checker reports just one anomaly per key, so
+registers are also searched for a simpler example of the same kind:
+
+    write 5 → ok, then read → 3                3 was written once, and that was over before the write of 5 began
+
+This proves that the read missed the write, whatever else happened on that key. Whether the write is gone for good
+is known from the checker of durability or from a node's log; only such a write is the example for a lost write.
+
+Limits: at most ROWS_MAX operations are searched, on the keys that the verdicts name.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+
+from splitbrain.base.deadline import checkpoint
+from splitbrain.history import History, Operations
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.operations import NEVER, Interner
+from splitbrain.reports.counterexample.calls import ClientCall, format_call_value, read_call
+from splitbrain.reports.rows import find_rows, list_dependencies
+from splitbrain.reports.text import SENTENCE_LIMIT, format_name, format_pause, sanitize
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind
+
+ROWS_MAX: Final = 200_000
+CALLS_MAX: Final = 5
+"""The largest number of operations in an example."""
+MissingSince = Callable[[ClientCall], int | None]
+"""Returns the time in nanoseconds from which reads may miss a write; None to ignore the write."""
+_PLAIN_FUNCTIONS: Final = frozenset({"read", "write", "append", "add", "txn"})
+
+
+@dataclass(frozen=True, kw_only=True)
+class AnomalyExample:
+    """A few operations that show an anomaly.
+
+    Attributes:
+        calls: At most CALLS_MAX operations, by time.
+        decisive: The operation that reveals the anomaly.
+        summary: The anomaly from a client's point of view.
+        ending: The end of the sentence about the decisive operation; "" for its plain answer.
+        missed: The acknowledged write that the decisive operation should have seen.
+        value: The value of that write, formatted.
+        anomaly: The checker's anomaly; None if our own search found the example.
+        omitted: How many of the anomaly's operations are left out.
+        keys: For transactions and drains, the keys that matter; empty for all.
+        endings: As `ending`, for other operations, by the index of their invocation.
+        last_sight, first_sign: If a loss is narrowed down, the operations just before and just after it.
+        fault: For a slow recovery, the id of the fault that it followed.
+        source: The change that left what the decisive read returned, unless it is among `calls`. It gets a line, but
+            no place in the picture.
+        repeated: The write that was applied again, if that is what the example shows.
+        is_loss: Whether `missed` is known to be gone for good.
+    """
+
+    calls: tuple[ClientCall, ...]
+    decisive: ClientCall
+    summary: str
+    ending: str = ""
+    missed: ClientCall | None = None
+    value: str = ""
+    anomaly: Anomaly | None = None
+    omitted: int = 0
+    keys: tuple[Any, ...] = ()
+    endings: Mapping[int, str] = field(default_factory=dict)
+    last_sight: ClientCall | None = None
+    first_sign: ClientCall | None = None
+    fault: str = ""
+    source: ClientCall | None = None
+    repeated: ClientCall | None = None
+    is_loss: bool = False
+
+
+class _Complexity(NamedTuple):
+    """How hard an example is to follow. As a sort key it puts the simplest first, and earlier fields count more."""
+
+    has_unsuccessful_call: bool
+    has_unusual_function: bool
+    faults_between: int
+    has_several_clients: bool
+    call_count: int
+    ends_in_final_reads: bool
+    duration_ns: int
+    first_index: int
+
+
+class _Landmarks(NamedTuple):
+    """The event indexes at which the faults begin, in order, and at which the final reads do."""
+
+    faults: Sequence[int]
+    final_reads: int
+
+
+def choose_example(
+    history: History, kind: AnomalyKind, anomalies: Sequence[Anomaly], further: Iterable[AnomalyExample] = ()
+) -> AnomalyExample | None:
+    """Return the simplest example among the `anomalies` of this `kind` and the `further` examples."""
+    examples = list(further)
+    for anomaly in anomalies:
+        if anomaly.name == kind.name and (example := example_from_anomaly(history.operations, anomaly, kind)):
+            examples.append(example)
+    return _find_simplest(examples, _find_landmarks(history))
+
+
+def _find_simplest(examples: Iterable[AnomalyExample], landmarks: _Landmarks) -> AnomalyExample | None:
+    return min(examples, key=lambda example: _measure_complexity(example, landmarks), default=None)
+
+
+def _measure_complexity(example: AnomalyExample, landmarks: _Landmarks) -> _Complexity:
+    calls = example.calls
+    first_index = min(call.index for call in calls)
+    faults = landmarks.faults
+    first_ns = min((call.start_ns for call in calls if call.start_ns is not None), default=0)
+    return _Complexity(
+        has_unsuccessful_call=any(call.status != "ok" for call in calls),
+        has_unusual_function=any(call.f not in _PLAIN_FUNCTIONS for call in calls),
+        faults_between=bisect_left(faults, example.decisive.index) - bisect_left(faults, first_index),
+        has_several_clients=len({call.process for call in calls}) > 1,
+        call_count=len(calls) + example.omitted,
+        ends_in_final_reads=example.decisive.index >= landmarks.final_reads,
+        duration_ns=(example.decisive.start_ns or 0) - first_ns,
+        first_index=first_index,
+    )
+
+
+def _find_landmarks(history: History) -> _Landmarks:
+    faults = sorted(window.start_index for window in fault_windows(history.fault_events))
+    return _Landmarks(faults=faults, final_reads=_find_final_reads(history.operations))
+
+
+def _find_final_reads(operations: Operations) -> int:
+    """Return the event index at which the final reads begin: after the last invocation that is not a read."""
+    if "read" not in operations.fs:
+        return int(NEVER)
+    other_invocations = operations.invoke[operations.f != operations.fs.index("read")]
+    if not len(other_invocations):
+        return int(NEVER)
+    return int(other_invocations.max()) + 1
+
+
+# ── helpers of all searches ──────────────────────────────────────────────────────────────────────────────────────────
+
+
+def read_calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[list[ClientCall]]:
+    """Yield the operations on each of these keys, up to ROWS_MAX operations in all."""
+    codes = {Interner.token(key): code for code, key in enumerate(operations.keys)}
+    rows_left = ROWS_MAX
+    for token in dict.fromkeys(map(Interner.token, keys)):
+        checkpoint()
+        rows = np.flatnonzero(operations.key == codes[token]) if token in codes else ()
+        rows_left -= len(rows)
+        if rows_left < 0:
+            return
+        yield [read_call(operations, int(row)) for row in rows]
+
+
+def sort_calls(calls: Iterable[ClientCall]) -> tuple[ClientCall, ...]:
+    """Put operations into the order of their invocations."""
+    return tuple(sorted(calls, key=lambda call: call.index))
+
+
+def written_value(call: ClientCall) -> Any:
+    """Return the value that a write or a cas leaves; None for a malformed cas."""
+    if call.f != "cas":
+        return call.argument
+    if isinstance(call.argument, list | tuple) and len(call.argument) > 1:
+        return call.argument[1]
+    return None
+
+
+def describe_delay(first: ClientCall, then: ClientCall) -> str:
+    """Return the opening of a sentence about the second operation, such as "35 ms later"."""
+    if first.stop_ns is None or then.start_ns is None or then.start_ns <= first.stop_ns:
+        return "Later"
+    return f"{format_pause(then.start_ns - first.stop_ns)} later"
+
+
+# ── reads of registers that missed a write ───────────────────────────────────────────────────────────────────────────
+
+
+def find_missed_writes(history: History, keys: Iterable[Any], missing_since: MissingSince) -> Iterator[AnomalyExample]:
+    """For each of these registers, yield the simplest read that missed a finished write, if there is one."""
+    initial = Interner.token(history.header.initial)
+    landmarks = _find_landmarks(history)
+    for calls in read_calls_by_key(history.operations, keys):
+        simplest = _find_simplest(_search_register(calls, initial, missing_since), landmarks)
+        if simplest is not None:
+            yield simplest
+
+
+def _search_register(
+    calls: Sequence[ClientCall], initial: Any, missing_since: MissingSince
+) -> Iterator[AnomalyExample]:
+    """Yield an example for each read among the operations of one register that missed a finished write."""
+    if any(call.f not in ("read", "write", "cas") for call in calls):
+        return
+    writes = [call for call in calls if call.f != "read" and call.status != "fail"]
+    writes_by_value: dict[Any, list[ClientCall]] = {}
+    for write in writes:
+        writes_by_value.setdefault(Interner.token(written_value(write)), []).append(write)
+
+    # Collect the acknowledged writes that the caller is interested in, in the order of their answers.
+    missing_since_ns: dict[int, int] = {}
+    finished = []
+    finished_by_process: dict[Any, list[ClientCall]] = {}
+    for write in sorted(writes, key=lambda call: call.response):
+        if write.status == "ok" and (since_ns := missing_since(write)) is not None:
+            missing_since_ns[write.index] = since_ns
+            finished.append(write)
+            finished_by_process.setdefault(write.process, []).append(write)
+
+    for read in calls:
+        if read.f != "read" or read.status != "ok":
+            continue
+        value = Interner.token(read.result)
+        writers = writes_by_value.get(value, [])
+        if value == initial and not writers:
+            value_written_by = -1  # before the first event
+        elif value != initial and len(writers) == 1:
+            value_written_by = writers[0].response
+        else:
+            continue  # the value has no unique source
+        # Take the last write that ended before the read began: the reader's own, then any client's. The read missed it
+        # if it began after the write of the value that was read had ended.
+        for candidates in (finished_by_process.get(read.process, []), finished):
+            ended_count = bisect_left(candidates, read.index, key=lambda call: call.response)
+            if ended_count == 0:
+                continue
+            write = candidates[ended_count - 1]
+            is_late_enough = read.start_ns is None or read.start_ns >= missing_since_ns[write.index]
+            if write.index > value_written_by and is_late_enough:
+                yield _describe_missed_write(write, read)
+
+
+def _describe_missed_write(write: ClientCall, read: ClientCall) -> AnomalyExample:
+    """Describe a read that shows an older value than a write that was over before it began."""
+    value = format_call_value(written_value(write))
+    if read.result is None:
+        result = "nothing"
+        ending = ": nothing there."
+    else:
+        result = f"{format_call_value(read.result)}, an older value"
+        ending = f": {result}."
+    key = _name_key(write)
+    action = f"read {key}" if key else "read"
+    acknowledgement = _describe_acknowledgement(write, "write", value)
+    summary = f"{acknowledgement} {describe_delay(write, read)} {read.client} {action} and found {result}."
+    return AnomalyExample(calls=(write, read), decisive=read, summary=summary, ending=ending, missed=write, value=value)
+
+
+def _describe_acknowledgement(change: ClientCall, noun: str, value: str) -> str:
+    """Return a sentence such as "p5's write of 1543 to k8 was acknowledged"."""
+    key = _name_key(change)
+    if key and change.f == "write" and change.argument is None:
+        return f"{change.client}'s deletion of {key} was acknowledged."
+    target = f" to {key}" if key else ""
+    return f"{change.client}'s {noun} of {value}{target} was acknowledged."
+
+
+def _name_key(call: ClientCall) -> str:
+    return "" if call.key is None else format_name(call.key, 24)
+
+
+# ── the anomalies of the checkers ────────────────────────────────────────────────────────────────────────────────────
+
+
+def example_from_anomaly(operations: Operations, anomaly: Anomaly, kind: AnomalyKind) -> AnomalyExample | None:
+    """Return the operations that a checker names, shortened to what fits a counterexample; None if it names none."""
+    rows = find_rows(operations, anomaly.ops)
+    if not rows:
+        return None
+    culprit_rows = [] if anomaly.culprit is None else find_rows(operations, [anomaly.culprit])
+    decisive_row = culprit_rows[0] if culprit_rows else rows[-1]
+    decisive = read_call(operations, decisive_row)
+    others = [read_call(operations, row) for row in rows if row != decisive_row]
+
+    if len(others) == 1:  # a change and the read that missed it get our own, shorter words
+        is_missed_write = kind.is_lost_write or anomaly.guarantee == "read-your-writes"
+        if is_missed_write and anomaly.guarantee != "log-consistency" and others[0].f != "read":
+            return replace(_describe_missed_write(others[0], decisive), anomaly=anomaly)
+        if example := _describe_missing_element(anomaly, kind, others[0], decisive):
+            return example
+
+    calls = sort_calls([*others[-(CALLS_MAX - 1) :], decisive])
+    keys = tuple(key for key in _list_relevant_keys(anomaly) if key is not None)
+    if decisive.f == "drain" and anomaly.key is not None:
+        keys = (anomaly.key,)
+    return AnomalyExample(
+        calls=calls,
+        decisive=decisive,
+        summary=sanitize(anomaly.sentence, SENTENCE_LIMIT),
+        anomaly=anomaly,
+        omitted=len(rows) - len(calls),
+        keys=keys,
+    )
+
+
+def _list_relevant_keys(anomaly: Anomaly) -> Iterator[Any]:
+    """Yield the keys whose steps a counterexample of transactions must show."""
+    for dependency in list_dependencies(anomaly):
+        yield dependency.key
+    certificate = anomaly.certificate
+    if anomaly.rule in ("txn-read", "lost-commit"):
+        yield anomaly.key
+    elif anomaly.rule == "txn-witness":
+        yield anomaly.key
+        for _, _, key, _ in certificate.get("reads", ()):
+            yield key
+    elif anomaly.rule == "txn-proof":
+        for _source, _target, _kind, key, *_ in certificate.get("proof", {}).get("edges", ()):
+            yield key
+    elif anomaly.rule == "txn-cycle":
+        # A forced edge is [source, target, kind, key, reader, the edges by which the reader saw the source].
+        paths = [edge[5] for edge in certificate.get("edges", ()) if len(edge) > 5]
+        for path in paths:
+            for _source, _target, _kind, key, *_ in path:
+                yield key
+
+
+def _describe_missing_element(
+    anomaly: Anomaly, kind: AnomalyKind, writer: ClientCall, reader: ClientCall
+) -> AnomalyExample | None:
+    """Describe a list, a set or a queue that lacks what was put in; None for any other anomaly."""
+    value = format_call_value(writer.argument)
+    key = _name_key(writer)
+    if kind.witness != "other" and reader.f == "read" and writer.f in ("append", "add"):
+        observation = f"read {key or 'it'}, and {value} was not there."
+        ending = f": {value} is not there."
+    elif kind.witness == "lost change" and reader.f == "dequeue" and writer.f == "enqueue":
+        observation = f"found {key or 'the queue'} empty, and no client ever got {value}."
+        ending = f" empty. No client ever got {value}."
+    else:
+        return None
+    acknowledgement = _describe_acknowledgement(writer, writer.f, value)
+    return AnomalyExample(
+        calls=(writer, reader),
+        decisive=reader,
+        summary=f"{acknowledgement} {describe_delay(writer, reader)} {reader.client} {observation}",
+        ending=ending,
+        missed=writer,
+        value=value,
+        anomaly=anomaly,
+    )

@@ -1,0 +1,368 @@
+"""Reads events from the nodes' logs, and converts their times to the history's clock.
+
+A system provides a regular expression for each event (`System.events`). These are the
+known events and their optional named groups:
+
+    elected     this node leads            generation; end_generation, end_index: where its log ended then
+    deposed     it no longer leads
+    standing    it stands for election     generation
+    following   it follows a leader        leader, generation
+    dropped     it deleted log entries     count; after: the index of the last entry that stayed
+    restored    it gets the snapshot of another node
+    up          its server has started     end_generation, end_index
+    error       something went wrong
+
+An index is the second number of `Op.version`, so that a deleted entry can be matched with the write that made it.
+
+A system without patterns gets COMMON_EVENTS, the words of well-known consensus libraries.
+
+A line begins with its time: seconds since the start of the cluster (in the simulation) or since 1970, or a date. In a
+JSON line, the time and the message are taken from their usual fields. The run recorded both clocks when the history
+began (`log.jsonl`, event "history"). `skew.py` corrects the times of a node whose clock a fault has changed.
+
+Limits: lines without a time are skipped. At most BYTES_MAX and FILE_LINES_MAX of each file are read.
+"""
+
+from __future__ import annotations
+
+import heapq
+import math
+import re
+from collections.abc import Container, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from splitbrain.base.deadline import checkpoint
+from splitbrain.base.memory import read_bounded
+from splitbrain.history.op import Op, Version
+from splitbrain.history.profile import INFERRED, list_sightings, read_shard_leaders
+from splitbrain.reports.counterexample.skew import NO_SKEW, CorrectedTime, NodeClocks
+from splitbrain.reports.counterexample.structure import LogLine
+from splitbrain.reports.text import LABEL_LIMIT, sanitize
+
+BYTES_MAX: Final = 64 << 20
+FILE_LINES_MAX: Final = 1_000_000
+TEXT_MAX: Final = 300
+LINES_MAX: Final = 20_000
+EPOCH_S: Final = 1e8
+"""A number of seconds above this counts from 1970, not from the start of the cluster."""
+SECOND_NS: Final = 1_000_000_000
+DISTANCE_NS_MAX: Final = 365 * 86_400 * SECOND_NS
+"""A number or a date that is further from the run is not the time of its line."""
+_SECONDS: Final = re.compile(r"^\s*(\d{1,10}\.\d+)\s+")
+_NUMBER: Final = re.compile(r"\d{1,19}")
+_DATE: Final = re.compile(
+    r"(\d{4})[-/](\d\d)[-/](\d\d)[T ](\d\d):(\d\d):(\d\d)(?:[.,](\d{1,9}))?\s*(Z|UTC|[+-]\d\d:?\d\d)?"
+)
+MESSAGE_FIELDS: Final = ("msg", "message", "@message", "MESSAGE")
+TIME_FIELDS: Final = ("ts", "time", "timestamp", "@timestamp", "t")
+COMMON_EVENTS: Final = {
+    # Only what a node says about itself: "elected leader n2" also stands in the log of n1.
+    "elected": (
+        r"(?i)\b(?:entering leader state|bec[ao]me (?:the )?leader|becoming (?:the )?leader|i am (?:now )?the leader"
+        r"|won (?:the )?election|(?:transition(?:ed|ing)?|chang(?:ed|ing) state|candidate) to leader)\b"
+    ),
+    "deposed": (
+        r"(?i)\b(?:entering follower state|bec[ao]me (?:a )?follower|becoming (?:a )?follower|stepp(?:ed|ing) down"
+        r"|lost leadership|no longer (?:the )?leader|(?:transition(?:ed|ing)?|chang(?:ed|ing) state) to follower)\b"
+    ),
+    "dropped": (
+        r"(?i)\b(?:clearing log suffix|found conflict at index|truncat(?:ed|ing) (?:conflicting|uncommitted)"
+        r"|roll(?:ed|ing) back (?:the )?(?:log|entries|\d+ entries))"
+    ),
+    "restored": r"(?i)\b(?:installed|applied|received) (?:a |the )?(?:remote|incoming|leader(?:'s)?) snapshot\b",
+}
+
+
+@dataclass(frozen=True)
+class Origin:
+    """The clock readings when the history began.
+
+    Attributes:
+        clock_ns: the environment's clock, which stamps the logs of a simulation.
+        wall_ns: nanoseconds since 1970.
+        collected_ns: how much later the logs had been collected, in real time.
+    """
+
+    clock_ns: int
+    wall_ns: int
+    collected_ns: float = math.inf
+
+
+@dataclass(frozen=True)
+class LogEvent:
+    """One event in a node's log. The module docstring lists the kinds, and the groups that fill the fields.
+
+    Attributes:
+        log: None for an election that the harness saw itself.
+        log_end: The (generation, index) of the last entry in the node's replicated log.
+        is_inferred: Whether the harness guessed the leader, because the system does not name it.
+        shard: Where several nodes lead, the number of the shard that the event is about; else 0.
+    """
+
+    time_ns: int
+    node: str
+    kind: str
+    log: LogLine | None
+    generation: int = 0
+    leader: str = ""
+    count: int = 0
+    after: int | None = None
+    log_end: Version | None = None
+    is_inferred: bool = False
+    shard: int = 0
+
+    @property
+    def is_time_ambiguous(self) -> bool:
+        """Whether a skewed clock makes its time ambiguous."""
+        return self.log is not None and self.log.is_time_ambiguous
+
+
+@dataclass(frozen=True)
+class TimedLogLine:
+    """A log line with a timestamp. `kind` is "event", "error", or "" for an ordinary line."""
+
+    time_ns: int
+    log: LogLine
+    kind: str
+
+
+class _RawLine(NamedTuple):
+    """A line as it is in the file. `message` is the line without leading seconds and the node's name."""
+
+    node: str
+    file: str
+    number: int
+    text: str
+    message: str
+
+    def to_log_line(self, text: str, time: CorrectedTime) -> LogLine:
+        return LogLine(
+            node=self.node,
+            file=self.file,
+            line=self.number,
+            text=sanitize(text, TEXT_MAX),
+            is_time_ambiguous=time.is_ambiguous,
+        )
+
+
+def read_origin(log: Path) -> Origin | None:
+    """Read the clocks at the start of the history from a run's `log.jsonl`; None if it does not say."""
+    try:
+        if log.is_symlink() or not log.is_file():
+            return None
+        lines = read_bounded(log).splitlines()
+    except OSError:
+        return None
+    origin = None
+    for line in lines:
+        try:
+            event = msgspec.json.decode(line)
+            wall_ns = round(datetime.fromisoformat(event["at"]).timestamp() * 1e9)
+            if origin is None and event["event"] == "history":
+                origin = Origin(clock_ns=int(event["clock_ns"]), wall_ns=wall_ns)
+            elif origin is not None and event.get("name") == "tear down":
+                return replace(origin, collected_ns=wall_ns - origin.wall_ns)
+        except (msgspec.MsgspecError, KeyError, TypeError, ValueError, RecursionError):
+            continue
+    return origin
+
+
+def read_events(
+    folder: Path,
+    patterns: Mapping[str, str],
+    origin: Origin | None,
+    errors: Container[tuple[str, int]] = (),
+    clocks: NodeClocks = NO_SKEW,
+) -> list[LogEvent]:
+    """Return the events in the logs of all nodes, by time.
+
+    Args:
+        folder: Holds a folder of logs for each node.
+        patterns: A regular expression for each kind of event.
+        origin: If None, the logs cannot be placed beside the history, so nothing is read.
+        errors: The (file, line number) of lines that are errors whatever the patterns say.
+        clocks: Corrects the timestamps.
+    """
+    if origin is None:
+        return []
+    compiled = {kind: re.compile(pattern) for kind, pattern in patterns.items()}
+    events: list[LogEvent] = []
+    for line, time in _scan_logs(folder, origin, clocks):
+        matches = [(kind, match) for kind, pattern in compiled.items() if (match := pattern.search(line.message))]
+        is_error = (line.file, line.number) in errors
+        if not matches and not is_error:
+            continue
+        log = line.to_log_line(_find_message(line.message), time)
+        if is_error:
+            events.append(LogEvent(time_ns=time.time_ns, node=line.node, kind="error", log=log))
+        for kind, match in matches:
+            events.append(_make_event(time.time_ns, kind, log, match.groupdict()))
+    return sorted(events, key=lambda event: event.time_ns)
+
+
+def find_seen_leaders(fault_events: Iterable[Op]) -> list[LogEvent]:
+    """Return the changes of leader that the harness recorded in a history, as elections.
+
+    Where several nodes lead, one that has lost its shard to an unknown successor gets the event "deposed".
+    """
+    events: list[LogEvent] = []
+    earlier: dict[str, int] = {}  # leader → its shard
+    for op in list_sightings(fault_events):
+        if not isinstance(op.value.get("node"), str):
+            continue
+        leaders = read_shard_leaders(op) or {op.value["node"]: 0}
+        is_inferred = op.value.get("known_by") in INFERRED
+        changes = [("elected", node, shard) for node, shard in leaders.items() if earlier.get(node) != shard]
+        for node, shard in earlier.items():
+            if shard not in leaders.values() and node not in leaders:
+                changes.append(("deposed", node, shard))
+        # The first leaders were elected before the history began.
+        time_ns = (op.time or 0) if earlier else -1
+        for kind, node, shard in changes:
+            name = sanitize(node, LABEL_LIMIT)
+            events.append(LogEvent(time_ns, node=name, kind=kind, log=None, is_inferred=is_inferred, shard=shard))
+        earlier = leaders
+    return events
+
+
+def read_lines(
+    folder: Path, events: Iterable[LogEvent], origin: Origin | None, about_ns: int, clocks: NodeClocks = NO_SKEW
+) -> list[TimedLogLine]:
+    """Return the LINES_MAX log lines nearest to `about_ns`, by time, and mark the lines of `events`.
+
+    `folder`, `origin` and `clocks` are as for `read_events`.
+    """
+    if origin is None:
+        return []
+    kinds = {}
+    for event in events:
+        if event.log is not None:
+            kinds[event.log.file, event.log.line] = "error" if event.kind == "error" else "event"
+    lines = []
+    for line, time in _scan_logs(folder, origin, clocks):
+        kind = kinds.get((line.file, line.number), "")
+        lines.append(TimedLogLine(time_ns=time.time_ns, log=line.to_log_line(line.message, time), kind=kind))
+    nearest = heapq.nsmallest(LINES_MAX, lines, key=lambda line: abs(line.time_ns - about_ns))
+    return sorted(nearest, key=lambda line: line.time_ns)
+
+
+def _scan_logs(folder: Path, origin: Origin, clocks: NodeClocks) -> Iterator[tuple[_RawLine, CorrectedTime]]:
+    """Yield every log line that has a time. The run directory may be someone else's, so no link is followed."""
+    if not folder.is_dir() or folder.is_symlink():
+        return
+    for path in sorted(folder.glob("*/*")):
+        checkpoint()
+        if path.is_symlink() or path.parent.is_symlink() or not path.is_file():
+            continue
+        lines = []
+        stamps_ns = []
+        for line in _read_file(path):
+            stamp_ns = _parse_time_ns(line.text, origin)
+            if stamp_ns is not None:
+                lines.append(line)
+                stamps_ns.append(stamp_ns)
+        yield from zip(lines, clocks.correct(path.parent.name, stamps_ns), strict=True)
+
+
+def _read_file(path: Path) -> Iterator[_RawLine]:
+    node = path.parent.name
+    file = f"{node}/{path.name}"
+    size = 0
+    with path.open("rb") as log:
+        for number, raw in enumerate(iter(lambda: log.readline(BYTES_MAX + 1), b""), 1):
+            size += len(raw)
+            if size > BYTES_MAX or number > FILE_LINES_MAX:
+                break
+            text = raw.decode("utf-8", "replace").rstrip("\r\n")
+            message = _SECONDS.sub("", text, count=1).removeprefix(f"{node} ")
+            yield _RawLine(node, file, number, text, message)
+
+
+def _parse_fields(line: str) -> dict[str, Any]:
+    """Return the fields of a JSON line; {} for any other line."""
+    if not line.startswith("{"):
+        return {}
+    try:
+        return msgspec.json.decode(line, type=dict[str, Any])
+    except (msgspec.MsgspecError, RecursionError):
+        return {}
+
+
+def _find_message(line: str) -> str:
+    """Return the message of a JSON line, or else the whole line."""
+    fields = _parse_fields(line)
+    for name in MESSAGE_FIELDS:
+        message = fields.get(name)
+        if isinstance(message, str):
+            return message
+    return line
+
+
+def _make_event(time_ns: int, kind: str, log: LogLine, groups: Mapping[str, str | None]) -> LogEvent:
+    texts = {name: text for name, text in groups.items() if name != "leader" and text}
+    numbers = {name: int(text) for name, text in texts.items() if _NUMBER.fullmatch(text)}
+    log_end = None
+    if "end_index" in numbers:
+        log_end = (numbers.get("end_generation", 0), numbers["end_index"])
+    return LogEvent(
+        time_ns=time_ns,
+        node=log.node,
+        kind=kind,
+        log=log,
+        generation=numbers.get("generation", 0),
+        leader=groups.get("leader") or "",
+        count=numbers.get("count", 0),
+        after=numbers.get("after"),
+        log_end=log_end,
+    )
+
+
+def _parse_time_ns(line: str, origin: Origin) -> int | None:
+    """Return when a line was written, counted from the start of the history; None if it does not say."""
+    time_ns = _parse_stamp_ns(line, origin)
+    return None if time_ns is None or abs(time_ns) > DISTANCE_NS_MAX else time_ns
+
+
+def _parse_stamp_ns(line: str, origin: Origin) -> int | None:
+    seconds = _SECONDS.match(line)
+    if seconds is not None:
+        whole, _, fraction = seconds[1].partition(".")
+        origin_ns = origin.wall_ns if int(whole) > EPOCH_S else origin.clock_ns
+        return int(whole) * SECOND_NS + _parse_fraction_ns(fraction) - origin_ns
+
+    fields = _parse_fields(line)
+    stamp = next((fields[name] for name in TIME_FIELDS if name in fields), None)
+    if isinstance(stamp, int | float) and EPOCH_S < stamp < 1e20:
+        while stamp < EPOCH_S * SECOND_NS:  # the unit may be seconds, milliseconds or microseconds
+            stamp *= 1000
+        return round(stamp) - origin.wall_ns
+
+    date_ns = _parse_date_ns(stamp if isinstance(stamp, str) else line)
+    return None if date_ns is None else date_ns - origin.wall_ns
+
+
+def _parse_date_ns(text: str) -> int | None:
+    """Find a date near the start of a text, and return it in nanoseconds since 1970. The default time zone is UTC."""
+    date = _DATE.search(text[:200])
+    if date is None:
+        return None
+    *numbers, fraction, zone = date.groups()
+    year, month, day, hour, minute, second = map(int, numbers)
+    try:
+        seconds = round(datetime(year, month, day, hour, minute, second, tzinfo=UTC).timestamp())
+    except ValueError:
+        return None
+    if zone and zone[0] in "+-":  # "+02:00" or "+0200"
+        offset_s = int(zone[1:3]) * 3600 + int(zone[-2:]) * 60
+        seconds -= offset_s if zone[0] == "+" else -offset_s
+    return seconds * SECOND_NS + _parse_fraction_ns(fraction or "")
+
+
+def _parse_fraction_ns(digits: str) -> int:
+    """Convert the digits after the decimal point of a number of seconds: "25" is 250,000,000 ns."""
+    return int(digits[:9].ljust(9, "0"))

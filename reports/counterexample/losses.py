@@ -1,0 +1,81 @@
+"""Narrows down when an element of a set or a queue was lost.
+
+A checker proves a loss by the last read. Many unrelated faults lie between the write and that read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from splitbrain.history import Operations
+from splitbrain.history.operations import Interner
+from splitbrain.reports.counterexample.calls import ClientCall
+from splitbrain.reports.counterexample.examples import AnomalyExample, read_calls_by_key, sort_calls
+from splitbrain.verdicts.verdict import AnomalyKind
+
+
+def mark_loss(example: AnomalyExample, kind: AnomalyKind) -> AnomalyExample:
+    """Note in an example of this kind whether its missed change is gone for good."""
+    return replace(example, is_loss=kind.witness == "lost change")
+
+
+def narrow_loss(operations: Operations, example: AnomalyExample) -> AnomalyExample:
+    """Add the operations just before and after the loss to an example of a lost element; return any other as it is."""
+    missed = example.missed
+    if missed is None or missed.f not in ("add", "enqueue") or example.decisive.f not in ("read", "dequeue"):
+        return example
+    calls = next(read_calls_by_key(operations, [missed.key]), [])
+    calls = [call for call in calls if call.status == "ok"]
+    between = [call for call in calls if missed.response < call.index < example.decisive.index]
+    if missed.f == "add":
+        last_sight, first_sign = _bracket_in_set(missed, between)
+        sight_ending = f": {example.value} is there."
+        sign_ending = f": {example.value} is not there."
+    else:
+        last_sight, first_sign = _bracket_in_queue(missed, calls, between)
+        sight_ending = f", which was put in before {example.value}."
+        sign_ending = f", which was put in after {example.value}."
+
+    shown = list(example.calls)
+    endings = {}
+    for call, ending in ((last_sight, sight_ending), (first_sign, sign_ending)):
+        if call is not None:
+            shown.append(call)
+            endings[call.index] = ending
+    return replace(example, calls=sort_calls(shown), endings=endings, last_sight=last_sight, first_sign=first_sign)
+
+
+def _bracket_in_set(add: ClientCall, calls: Sequence[ClientCall]) -> tuple[ClientCall | None, ClientCall | None]:
+    """Return the last read that has the element, and the first read after that."""
+    last_sight = None
+    first_sign = None
+    for call in reversed(calls):
+        if call.f != "read" or not isinstance(call.result, list | tuple):
+            continue
+        if add.argument in call.result:
+            last_sight = call
+            break
+        first_sign = call
+    return last_sight, first_sign
+
+
+def _bracket_in_queue(
+    lost: ClientCall, calls: Sequence[ClientCall], between: Sequence[ClientCall]
+) -> tuple[ClientCall | None, ClientCall | None]:
+    """Return the last dequeue of an element that was ahead of the lost one, and the first of one that was behind it."""
+    enqueues = {Interner.token(call.argument): call for call in calls if call.f == lost.f}
+    last_sight = None
+    for call in between:
+        enqueue = enqueues.get(Interner.token(call.result)) if call.f == "dequeue" else None
+        if enqueue is None:
+            continue
+        if enqueue.response < lost.index:
+            last_sight = call
+        elif enqueue.index > lost.response:
+            # If a later entry of the same leader survived, no rollback took the element: it was lost at its turn.
+            has_survived = enqueue.version and lost.version and enqueue.version[0] == lost.version[0]
+            if has_survived:
+                return last_sight, call
+            return None, call
+    return None, None

@@ -1,0 +1,57 @@
+"""Finds the operations that show a slow recovery. Its checker names only the fault."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from splitbrain.base.words import format_count
+from splitbrain.history import History
+from splitbrain.reports.counterexample.calls import ClientCall, read_call
+from splitbrain.reports.counterexample.examples import ROWS_MAX, AnomalyExample, sort_calls
+from splitbrain.reports.text import SENTENCE_LIMIT, sanitize
+from splitbrain.verdicts.result import FaultEvidence
+from splitbrain.verdicts.verdict import Anomaly
+
+
+def find_slow_recoveries(
+    history: History, anomalies: Sequence[Anomaly], faults: Sequence[FaultEvidence]
+) -> Iterator[AnomalyExample]:
+    """Yield an example for each anomaly that names a lifted fault: the first answer after it, and the first success."""
+    lifted_ns = {fault.fault: fault.stop_ns for fault in faults if fault.stop_ns is not None}
+    for anomaly in anomalies:
+        fault = anomaly.certificate.get("fault")
+        if anomaly.ops or not isinstance(fault, str) or fault not in lifted_ns:
+            continue
+        calls = _list_until_success(history, lifted_ns[fault])
+        if not calls:
+            continue
+        summary = sanitize(anomaly.sentence, SENTENCE_LIMIT) + _describe_failures(history, calls)
+        first_and_last = calls if len(calls) == 1 else [calls[0], calls[-1]]
+        yield AnomalyExample(calls=sort_calls(first_and_last), decisive=calls[-1], summary=summary, fault=fault)
+
+
+def _list_until_success(history: History, since_ns: int) -> list[ClientCall]:
+    """Return the operations that were sent from then on, in the order of their answers, up to the first success."""
+    rows = np.flatnonzero(history.operations.invoke_ns >= since_ns)[:ROWS_MAX]
+    completions = history.operations.completion[rows]
+    calls = []
+    for row in rows[np.argsort(completions)].tolist():
+        call = read_call(history.operations, row)
+        if call.end is not None:
+            calls.append(call)
+        if call.status == "ok":
+            break
+    return calls
+
+
+def _describe_failures(history: History, calls: Sequence[ClientCall]) -> str:
+    completions = [call.end for call in calls if call.status != "ok" and call.end is not None]
+    errors = Counter(history.events[index].error for index in completions)
+    if not errors:
+        return ""
+    error, count = errors.most_common(1)[0]
+    which = f', {count:,} of them with "{sanitize(error, limit=80)}"' if error else ""
+    return f" Meanwhile {format_count(errors.total(), 'operation')} did not succeed{which}."

@@ -1,0 +1,349 @@
+"""Defines the counterexample of a run as data: what `counterexample.json` holds, and what every report renders.
+
+Times are nanoseconds since the first event of the history, as in `Op.time`; None where the history has no times. An
+operation is named by the index of its invocation event, as in `Anomaly.ops`. Every text is sanitized: it holds no
+control character, so a terminal may show it as it is (HTML still has to be escaped). Objects (`keys`, `key`) are values
+as they are in the history.
+
+The counterexample says only what history, verdicts and node logs show. Where they show nothing, a field has its default
+value, and is left out of the file.
+
+`docs/reference/counterexample.schema.json` is made from these types.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Literal
+
+import msgspec
+
+from splitbrain.reports.text import format_json
+from splitbrain.verdicts.fault_facts import Family
+
+Form = Literal["fault", "lifted", "election", "step-down", "deletion", "snapshot", "restart", "upgrade", "operation"]
+RowOutcome = Literal["valid", "violation", "inconclusive", "untested"]
+State = Literal["leader", "replaced", "follower"]
+
+
+class LogLine(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A line of a node's log.
+
+    Attributes:
+        node: the node that wrote it.
+        file: relative to `nodes/`.
+        line: counted from 1.
+        text: the line, shortened.
+        is_time_ambiguous: whether the node's skewed clock makes its time ambiguous.
+    """
+
+    node: str
+    file: str
+    line: int
+    text: str
+    is_time_ambiguous: bool = False
+
+    @property
+    def marked_text(self) -> str:
+        """The text for a list of log lines by time."""
+        return f"[time ambiguous] {self.text}" if self.is_time_ambiguous else self.text
+
+
+class Moment(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """One numbered line of the counterexample.
+
+    Attributes:
+        number: from 1; the picture marks the moment with the same number.
+        time_ns: when it happened, or began.
+        stop_ns: when it ended, if it lasted.
+        form: what kind of event it is.
+        text: one or two sentences.
+        nodes: the nodes involved, with the acting one first.
+        operation: the operation that the line describes.
+        fault: the id of the fault that the line describes, as in `FaultEvidence.fault`.
+        decisive: whether the client sees here that something is wrong. It is true for one moment at most.
+        log: the server's own line that shows it.
+    """
+
+    number: int
+    time_ns: int | None
+    form: Form
+    text: str
+    stop_ns: int | None = None
+    nodes: tuple[str, ...] = ()
+    operation: int | None = None
+    fault: str = ""
+    decisive: bool = False
+    log: LogLine | None = None
+
+
+class CounterexampleOperation(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """An operation of the example.
+
+    Attributes:
+        index: the index of its invocation event.
+        moment: the number of the line that describes it; 0 if none does.
+        client: such as "p5".
+        name: such as "T1", for a transaction that the counterexample names; else "".
+        text: in a few words: "write 1543", "read: nothing".
+        status: "ok", "fail", "info", or "running" when no answer was recorded.
+        node: the node that answered, "" when unknown.
+        start_ns, stop_ns: from the request to the answer; stop is None when the outcome is unknown.
+        start_event, stop_event: the same as event indices, for histories without times.
+        decisive: whether it reveals the anomaly.
+        lines: the lines of its events in a file of Jepsen; empty for any other history.
+    """
+
+    index: int
+    client: str
+    text: str
+    status: str
+    start_event: int
+    moment: int = 0
+    name: str = ""
+    node: str = ""
+    start_ns: int | None = None
+    stop_ns: int | None = None
+    stop_event: int | None = None
+    decisive: bool = False
+    lines: tuple[int, ...] = ()
+
+
+class CycleLink(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """Why one transaction comes before another, in a cycle.
+
+    Attributes:
+        source, target: names of transactions, "T1".
+        kind: "wr", "ww", "rw", "so" (same session), "rt" (real time) or "cm" (forced by a third transaction).
+        text: the reason in words.
+        key: the object that it is about.
+    """
+
+    source: str
+    target: str
+    kind: str
+    text: str
+    key: Any = None
+
+
+class RoleSpan(msgspec.Struct, frozen=True, omit_defaults=True):
+    """An interval in which a node had a role.
+
+    Attributes:
+        state: "replaced" is a node that still acts as leader although another one leads a newer generation.
+        start_ns, stop_ns: stop is the end of the run for the last span.
+        generation: of its leadership, or of the leader that it follows; 0 when the log does not say.
+        is_time_ambiguous: whether the node's skewed clock makes its start or its end ambiguous.
+    """
+
+    state: State
+    start_ns: int
+    stop_ns: int
+    generation: int = 0
+    is_time_ambiguous: bool = False
+
+
+class NodeFault(msgspec.Struct, frozen=True, omit_defaults=True):
+    """An interval in which a proven fault hit a node.
+
+    Attributes:
+        condition: "cut off", "paused", "off" (killed, or without power), or the kind of any other fault.
+        start_ns, stop_ns: stop is None when the fault was never lifted.
+        fault: the id of the fault, or "upgrade".
+        family: decides how it is drawn.
+    """
+
+    condition: str
+    start_ns: int
+    stop_ns: int | None
+    fault: str
+    family: Family = "other"
+
+
+class LogMark(msgspec.Struct, frozen=True, omit_defaults=True):
+    """An event in a node's log.
+
+    Attributes:
+        form: "deleted" (entries of its log), "candidate" (it stands for election), "started" or "error".
+        time_ns: when it happened.
+        count: how many entries the node deleted.
+        log: the line that shows it.
+    """
+
+    form: str
+    time_ns: int
+    count: int = 0
+    log: LogLine | None = None
+
+
+class VersionSpan(msgspec.Struct, frozen=True):
+    """An interval in which a node ran one version, in a run with a rolling upgrade.
+
+    Attributes:
+        version: as the node reported it; if it reports none, its image, or "old" and "new".
+        start_ns, stop_ns: stop is the end of the run for the last span.
+        is_proven: false if the node was started as this version, but never answered as it.
+    """
+
+    version: str
+    start_ns: int
+    stop_ns: int
+    is_proven: bool
+
+
+class NodeRow(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One node over the whole run.
+
+    Attributes:
+        node: its name.
+        roles: by time and without overlap; empty when nothing is known.
+        troubles: the faults that hit it; they may overlap.
+        marks: the events in its log, by time.
+        place: its position in the counterexample's picture, from 1; 0 if the counterexample does not involve it.
+        versions: by time; empty unless the run has a rolling upgrade.
+        service: the name of its service, if services have roles.
+        is_behind: whether no client calls it, as with the database of an application.
+    """
+
+    node: str
+    roles: tuple[RoleSpan, ...] = ()
+    troubles: tuple[NodeFault, ...] = ()
+    marks: tuple[LogMark, ...] = ()
+    place: int = 0
+    versions: tuple[VersionSpan, ...] = ()
+    service: str = ""
+    is_behind: bool = False
+
+
+class Why(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Whether the system declares that it keeps the broken guarantee.
+
+    Attributes:
+        promised: whether the guarantee holds in this configuration under these faults; then the anomaly is a bug.
+        text: one sentence.
+        reason: the system's own reason why the guarantee holds or does not.
+        option: the setting that gives the promise up, such as "--replication async".
+        remedy: the setting that would keep the promise.
+        is_unclear: whether the anomaly is neither a bug nor expected.
+    """
+
+    promised: bool
+    text: str
+    reason: str = ""
+    option: str = ""
+    remedy: str = ""
+    is_unclear: bool = False
+
+
+class GroupPart(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The anomalies of a group that happened under the same circumstances.
+
+    Attributes:
+        count: how many there are.
+        text: the circumstances, such as "acknowledged by n1 while it was cut off".
+        fault: the id of the fault, if any.
+        start_ns, stop_ns: when the first and the last of them happened.
+    """
+
+    count: int
+    text: str
+    fault: str = ""
+    start_ns: int | None = None
+    stop_ns: int | None = None
+
+
+class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """Anomalies of one kind: what a reader would treat as one finding.
+
+    Attributes:
+        name: the kind of anomaly: "lost-write".
+        guarantee: the promise that they break.
+        checker: the checker that found them.
+        count: how many there are.
+        at_least: whether there may be more.
+        limit: why the history may have more than the checker located, as a clause; "" if it located all.
+        headline: the headline of a run whose worst finding this is: "Acknowledged writes were lost".
+        text: a summary: "856 of 2,923 acknowledged writes are gone".
+        phrase: the words of the summary after the count.
+        promises: the names under which a system may promise that this does not happen, the most exact first.
+        cause: what all of them have in common: "all acknowledged by a leader that was cut off"; "" for nothing.
+        more: what else is known: "another 825 were deleted, but later writes cover them".
+        keys: the objects concerned, as far as they are known.
+        parts: the same anomalies by circumstance; their counts add up to the number that is known in detail.
+        ops: the decisive operation of each anomaly, the verdict's examples first.
+        density: how many of the operations that are known in detail happened in each hundredth of the run.
+    """
+
+    name: str
+    guarantee: str
+    checker: str
+    count: int = 0
+    headline: str = ""
+    text: str = ""
+    phrase: str = ""
+    promises: tuple[str, ...] = ()
+    at_least: bool = False
+    limit: str = ""
+    cause: str = ""
+    more: str = ""
+    keys: tuple[Any, ...] = ()
+    parts: tuple[GroupPart, ...] = ()
+    ops: tuple[int, ...] = ()
+    density: tuple[int, ...] = ()
+
+
+class GuaranteeRow(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """The result for one guarantee.
+
+    Attributes:
+        guarantee: such as "read-your-writes" or "serializable".
+        outcome: "untested" if it was not checked, or if the run lacks the evidence that it was tested.
+        detail: what was checked or found, or why it was not tested.
+        checker: the checker, or its part, that decided it; "" if it was not checked.
+    """
+
+    guarantee: str
+    outcome: RowOutcome
+    detail: str
+    checker: str = ""
+
+
+class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """What happened in a run, and why.
+
+    Attributes:
+        schema: version of this layout.
+        headline: the finding in a few words; for a run without one, "Nothing found" or what is missing.
+        summary: the next line: what one client experienced; "" when the counterexample has no example.
+        moments: the numbered lines, by time, at most seven.
+        conclusion: one sentence that ends the counterexample; "" when the decisive moment says what is wrong.
+        explanation: the single deviation with which the example's key is right; "" if there is none.
+        operations: the example's operations, by time.
+        links: for a cycle of transactions, why each comes before the next.
+        nodes: a row for each node of the cluster.
+        why: what the configuration does not promise, or that this is a bug; None when the system does not say.
+        tried: what experiments showed about the cause, as sentences; empty if none were made.
+        forced_kills: a sentence for each kill that was no fault of the plan, such as at the end of a slow stop.
+        groups: all anomalies by kind, the most serious first.
+        guarantees: one result for each guarantee that was requested, checked or left out.
+        untested: what never happened, in sentences.
+    """
+
+    schema: int = 2
+    headline: str
+    summary: str = ""
+    moments: tuple[Moment, ...] = ()
+    conclusion: str = ""
+    explanation: str = ""
+    operations: tuple[CounterexampleOperation, ...] = ()
+    links: tuple[CycleLink, ...] = ()
+    nodes: tuple[NodeRow, ...] = ()
+    why: Why | None = None
+    tried: tuple[str, ...] = ()
+    forced_kills: tuple[str, ...] = ()
+    groups: tuple[AnomalyGroup, ...] = ()
+    guarantees: tuple[GuaranteeRow, ...] = ()
+    untested: tuple[str, ...] = ()
+
+    def to_json(self) -> bytes:
+        """Encode the counterexample as canonical JSON: equal runs give equal bytes."""
+        return msgspec.json.format(format_json(self).encode(), indent=1)

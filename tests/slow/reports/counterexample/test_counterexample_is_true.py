@@ -1,0 +1,117 @@
+"""Whatever a counterexample says is in the files of its run: each time, node, value and count is derived again from them."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from splitbrain.archive.store import Run
+from splitbrain.harness.cli import main
+from splitbrain.harness.publishing.keep import write_result
+from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.processor_limit import choose_limit_s
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.plan import Plan
+from splitbrain.system_under_test.leader_follower.bugs import BUGS, BugSetting
+from tests.support.counterexample_facts import find_false_claims
+from tests.support.planted_bugs import build_plan
+
+WEAK = {
+    "async, leader cut off": ("register", {"replication": "async"}, ("partition",), "leader"),
+    "async, leader killed": ("register", {"replication": "async"}, ("kill",), "leader"),
+    "async, halves": ("register", {"replication": "async"}, ("partition",), "random"),
+    "async sessions": ("session", {"replication": "async"}, ("partition", "pause"), "leader"),
+    "async transactions": ("txn", {"replication": "async"}, ("partition",), "leader"),
+    "async locks": ("lock", {"replication": "async"}, ("partition",), "leader"),
+    "async queues": ("queue", {"replication": "async"}, ("partition",), "leader"),
+    "async sets": ("set", {"replication": "async"}, ("partition",), "leader"),
+    "async counters": ("counter", {"replication": "async"}, ("partition",), "leader"),
+    "never synced": ("register", {"fsync": "never"}, ("power",), "majority"),
+    "reads of followers": ("register", {"read": "follower"}, ("partition",), "leader"),
+    "reads of old leaders": ("register", {"read": "leader-local"}, ("partition", "pause"), "leader"),
+}
+"""Configurations that do not promise what is asked of them: workload, options, faults, target."""
+
+
+def weak_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
+    for name, (workload, options, nemesis, target) in WEAK.items():
+        setting = BugSetting(workload, nemesis=nemesis, target=target, options=tuple(options.items()), time_limit_s=5.0)
+        for seed in seeds:
+            yield f"{name}, seed {seed}", resolve(setting.as_fields("", seed)).plan
+
+
+def planted_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
+    for name, bug in BUGS.items():
+        for seed in seeds:
+            yield f"{name}, seed {seed}", build_plan(bug.setting, name, seed)
+
+
+def check_counterexample(plan: Plan, folder: Path) -> tuple[Any, list[str]]:
+    """Run a plan. Returns its outcome, and the false claims of its counterexample."""
+    folder.mkdir()
+    run = Run(folder)
+    finished = execute(resolve(plan), folder, processor_limit_s=choose_limit_s(plan))
+    if finished.exact is None:  # a planted bug may keep the cluster from starting
+        return "failed", []
+    result, _ = write_result(run, finished.result)
+    if result.outcome != "violation":
+        return result.outcome, []
+    return result.outcome, find_false_claims(folder)
+
+
+@pytest.mark.parametrize("name", WEAK)
+def test_a_counterexample_says_only_what_the_files_show(name: str, tmp_path: Path) -> None:
+    plan = next(plan for label, plan in weak_plans(range(3, 4)) if label.startswith(name))
+    outcome, wrong = check_counterexample(plan, tmp_path / "run")
+    assert not wrong, "\n".join(wrong)
+    assert outcome in ("violation", "valid")
+    if outcome == "violation" and name.startswith("async"):
+        assert "With --replication async" in (tmp_path / "run" / "counterexample.json").read_text(encoding="utf-8")
+
+
+@pytest.mark.parametrize(
+    ("bug", "seed", "steps"),
+    [
+        ("stale-hints", 2, ("cuts n1, the leader, off", "is whole again", "did not succeed")),
+        ("longest-log-wins", 1, ("n1 is elected, whose log lacks 202",)),
+    ],
+)
+def test_a_counterexample_reaches_to_the_operation_that_shows_the_bug(
+    bug: str, seed: int, steps: tuple[str, ...], tmp_path: Path
+) -> None:
+    """After a slow recovery, that is the first success. After a change without an answer, it is a read of its value."""
+    plan = build_plan(BUGS[bug].setting, bug, seed)
+    assert check_counterexample(plan, tmp_path / "run") == ("violation", [])
+    counterexample = (tmp_path / "run" / "counterexample.json").read_text(encoding="utf-8")
+    assert [step for step in steps if step not in counterexample] == []
+
+
+@pytest.mark.torture
+def test_the_counterexamples_of_more_than_a_hundred_failed_runs_are_true(tmp_path: Path) -> None:
+    failed = 0
+    problems = []
+    for number, (name, plan) in enumerate([*weak_plans(range(1, 13)), *planted_plans(range(1, 7))]):
+        outcome, false_claims = check_counterexample(plan, tmp_path / str(number))
+        if outcome == "violation":
+            failed += 1
+        problems += [f"{name}: {claim}" for claim in false_claims]
+    assert not problems, "\n".join(problems)
+    assert failed >= 100
+
+
+def test_judging_a_run_again_gives_the_same_counterexample(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    words = shlex.split("--nemesis partition --target leader --time-limit 8 --seed 11 --replication async")
+    assert main(["run", *words, "--store", str(tmp_path)]) == 1
+    printed = capsys.readouterr().out
+    run = (tmp_path / "latest").resolve()
+    before = {name: (run / name).read_bytes() for name in ("counterexample.json", "verdict.json")}
+    (run / "counterexample.json").unlink()
+    assert main(["check", str(tmp_path / "latest")]) == 1
+    assert capsys.readouterr().out == printed
+    assert before == {name: (run / name).read_bytes() for name in before}
+    assert 6 <= len(printed.splitlines()) <= 30
+    assert "Acknowledged writes were lost" in printed
