@@ -1,4 +1,4 @@
-# splitbrain with the drivers of all products. It needs only the engine's socket and a folder for results:
+# splitbrain with the drivers of all products. It needs only the engine's socket and a directory for results:
 #
 #     docker build -t splitbrain .
 #     docker run --rm -it -v /var/run/docker.sock:/var/run/docker.sock -v "$PWD:$PWD" -w "$PWD" splitbrain run etcd

@@ -96,7 +96,7 @@ format: develop ## format the code, and fix what ruff can fix
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
-bench: develop ## measure: the programs in benchmarks/, one after another (ONLY=checkers: those in that folder)
+bench: develop ## measure: the programs in benchmarks/, one after another (ONLY=checkers: those in that directory)
 	@set -e; for file in $(sort $(wildcard benchmarks/$(ONLY)/[a-z]*.py)); do \
 		echo "== $$file"; $(BIN)/python "$$file"; \
 	done
@@ -120,7 +120,7 @@ dist: setup ## build the wheel and the source archive into dist/
 	rm -rf dist
 	$(BIN)/python -c 'import setuptools.build_meta as backend; backend.build_sdist("dist")'
 	$(PIP) wheel --quiet --no-build-isolation --no-deps --wheel-dir dist dist/*.tar.gz
-	@# Python would read its entry points from this folder, even after they have changed.
+	@# Python would read its entry points from this directory, even after they have changed.
 	rm -rf splitbrain.egg-info
 
 lock: develop ## update the lock files from pyproject.toml, keeping versions if possible (LOCK=--upgrade upgrades all)

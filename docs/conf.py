@@ -21,7 +21,7 @@ LINK_TO_PAGE = re.compile(r"\]\(([^)#:]+)\.md\)")
 project = "splitbrain"
 extensions = ["myst_parser"]
 
-# The source folder is the top of the project, so that README.md and ARCHITECTURE.md are pages like any other.
+# The source directory is the top of the project, so that README.md and ARCHITECTURE.md are pages like any other.
 root_doc = "README"
 include_patterns = ["*.md", "docs/**.md", "examples/**.md", "benchmarks/**.md", "tests/README.md"]
 # A page outside docs/ need not be in the sidebar. A test checks that docs/README.md lists every page inside.
@@ -65,14 +65,14 @@ def _format_toctree(caption: str, pages: list[str]) -> str:
     return "\n".join([*lines, "", *pages, "```", ""])
 
 
-def unlink_folders(app: Sphinx, tree: nodes.document) -> None:
-    """Keep only the text of a link to a folder of the project, for which the site has no page.
+def unlink_directories(app: Sphinx, tree: nodes.document) -> None:
+    """Keep only the text of a link to a directory of the project, for which the site has no page.
 
     Sphinx offers any other file as a download, and reports a link whose target does not exist.
     """
-    page_folder = (ROOT / app.env.docname).parent
+    page_directory = (ROOT / app.env.docname).parent
     for link in list(tree.findall(addnodes.pending_xref)):
-        if (page_folder / link["reftarget"]).is_dir():
+        if (page_directory / link["reftarget"]).is_dir():
             link.replace_self(link.children)
 
 
@@ -91,5 +91,5 @@ def finish_front_page(app: Sphinx, error: Exception | None) -> None:
 def setup(app: Sphinx) -> None:
     """Sphinx calls this to register the hooks."""
     app.connect("source-read", add_navigation)
-    app.connect("doctree-read", unlink_folders)
+    app.connect("doctree-read", unlink_directories)
     app.connect("build-finished", finish_front_page)

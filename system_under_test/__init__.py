@@ -1,1 +1,1 @@
-"""The products that can be tested, one folder each: how to install, start, break and talk to them."""
+"""The products that can be tested, one directory each: how to install, start, break and talk to them."""

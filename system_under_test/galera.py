@@ -38,7 +38,7 @@ RECOVERY_S = 60
 SAVED_STATE = "db/grastate.dat"
 """Galera's file with the id of the cluster. It has the last commit only after a clean shutdown."""
 FOUNDER_MARK = "bootstrap"
-"""A file in the data folder. At its next start, this node founds the primary component instead of looking for one."""
+"""A file in the data directory. At its next start, this node founds the primary component instead of looking for one."""
 
 SYNC_WAIT = sb.Option(
     name="sync_wait",
@@ -119,7 +119,7 @@ def choose_settings(node: sb.Node, cluster: sb.Members) -> dict[str, Any]:
 
 
 async def read_file(node: sb.Node, name: str) -> str | None:
-    """Return the text of a file in the node's data folder; None if there is no such file."""
+    """Return the text of a file in the node's data directory; None if there is no such file."""
     try:
         return await node.run("cat", f"{node.data}/{name}", timeout_s=family.OPERATOR_S)
     except RemoteError as error:

@@ -191,7 +191,7 @@ def build_recipe(version: str) -> sb.Recipe:
     jars = sb.maven(
         f"org.apache.kafka:kafka_2.13:{version}",
         "org.apache.logging.log4j:log4j-slf4j-impl:2.24.3",  # without a logger, a broker is silent
-        folder=LIBRARIES,
+        directory=LIBRARIES,
     )
     # The build rehearses a start: it formats a single broker, runs it until it is up, and stops it. The JVM writes
     # the archive as it exits.
@@ -282,7 +282,7 @@ class Kafka(sb.System):
         ]
         properties = f"{node.files}/server.properties"
         before = []
-        if not node.has_data:  # a broker refuses a folder that was not formatted
+        if not node.has_data:  # a broker refuses a directory that was not formatted
             before.append([*java, *FORMAT_STORAGE, properties])
             before.append(["sync", "-f", node.data])  # the tool syncs nothing, but operators run it long before
         return sb.Start(

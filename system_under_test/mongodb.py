@@ -3,7 +3,7 @@
     splitbrain run mongodb --write-concern 1 --read-concern local --nemesis partition --target leader
 
 With the write concern 1, a primary that is cut off acknowledges writes until it steps down. When it returns, it rolls
-them back, and saves the documents in its folder `rollback`. A run keeps that folder.
+them back, and saves the documents in its directory `rollback`. A run keeps that directory.
 """
 
 from __future__ import annotations
@@ -195,7 +195,7 @@ class Mongodb(sb.KeyValue):
         "deposed": '"oldState":"PRIMARY"',
         "dropped": '"Rollback complete"',
     }
-    kept_folders = ("rollback",)
+    kept_directories = ("rollback",)
 
     options: tuple[sb.Option, ...] = (WRITE_CONCERN, READ_CONCERN, CAUSAL_SESSIONS, READ_OPTION)
     applies_in_order = True
@@ -237,7 +237,7 @@ class Mongodb(sb.KeyValue):
         return sb.Start(
             command=command,
             files={"key": cluster.password},
-            # The server refuses a key that others can read. Only changes in the data folder outlast this command.
+            # The server refuses a key that others can read. Only changes in the data directory outlast this command.
             before=[["install", "-m", "600", f"{node.files}/key", key_file]],
         )
 

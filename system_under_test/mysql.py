@@ -85,7 +85,7 @@ class SemiSynchronous(family.MysqlClients):
 
     Attributes:
         server: The server's program.
-        install: The command that creates its data folder.
+        install: The command that creates its data directory.
         settings: Further settings of the server.
         semi_sync: The prefix of the primary's settings for semi-synchronous replication.
         follow: The statement that points a replica at `{host}` and `{port}`, with `{password}`.
@@ -132,7 +132,7 @@ class SemiSynchronous(family.MysqlClients):
             "log_bin": "binlog",
             "relay_log": "relay",
             "sync_binlog": 1,  # sync the log at every commit
-            # "loose": MySQL has not loaded the plug-in yet when it creates the data folder.
+            # "loose": MySQL has not loaded the plug-in yet when it creates the data directory.
             f"loose_{self.semi_sync}_timeout": FALL_BACK_MS[options["fall_back"]],
             f"loose_{self.semi_sync}_wait_point": "AFTER_SYNC",  # nobody sees a commit while it waits
             **self.settings,

@@ -38,7 +38,7 @@ MYSQL_SETTINGS = {
     "enforce_gtid_consistency": "ON",
     "relay_log_recovery": "ON",  # after a crash, a replica fetches again what it had not applied
     "innodb_redo_log_capacity": "16M",  # the default of 100 MiB is slow to create
-    "secure_file_priv": "NULL",  # no import and export of files; their default folder may not exist
+    "secure_file_priv": "NULL",  # no import and export of files; their default directory may not exist
     "loose_mysqlx": "OFF",  # the X protocol would listen on a port of its own
 }
 MARIADB_VERSIONS = {"10.11": sb.apt("mariadb-server", "galera-4", "rsync")}

@@ -106,7 +106,7 @@ async def create_bucket(cluster: sb.Members) -> None:
 
 
 async def sync_data(node: sb.Node) -> None:
-    """Force everything in a node's data folder to disk."""
+    """Force everything in a node's data directory to disk."""
     try:
         await node.run("find", node.data, "-exec", "sync", "{}", "+", timeout_s=60)
     except RemoteError:

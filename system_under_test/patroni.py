@@ -143,7 +143,7 @@ def configure_patroni(node: sb.Node, options: Mapping[str, Any]) -> dict[str, An
             "data_dir": f"{node.data}/db",
             "pg_hba": list(ACCESS_RULES),
             "authentication": {"superuser": account, "replication": account, "rewind": account},
-            # By default these two are in folders that all nodes of a machine share.
+            # By default these two are in directories that all nodes of a machine share.
             "pgpass": f"{node.data}/pgpass",
             "parameters": {"unix_socket_directories": ""},
         },
@@ -181,7 +181,7 @@ class Patroni(PostgresClients):
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> dict[str, sb.Start]:
         """Start both programs at once. Patroni waits for etcd by itself."""
-        user = "postgres"  # PostgreSQL refuses to run as root, and both programs share the data folder
+        user = "postgres"  # PostgreSQL refuses to run as root, and both programs share the data directory
         tls = sb.make_certificate(cluster)
         etcd = sb.Start(
             command=format_etcd_command(node, cluster),

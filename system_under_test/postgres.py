@@ -31,7 +31,7 @@ ACCESS_RULES = (
 )
 """The lines of pg_hba.conf. Everybody needs the run's password, since a superuser can run programs."""
 SETTINGS = {
-    "unix_socket_directories": "",  # TCP only: the default folder is shared by all servers of a machine
+    "unix_socket_directories": "",  # TCP only: the default directory is shared by all servers of a machine
     # A client connects to the primary once for each node that it calls, and connections linger after it gives up.
     "max_connections": 600,
     "deadlock_timeout": "10ms",  # transactions on a few keys deadlock often; at the default of 1 s hardly any commit
@@ -295,11 +295,11 @@ def hash_password_with_md5(password: str) -> str:
     return f"md5{digest.hexdigest()}"
 
 
-def create_database(folder: str, password_file: str) -> list[str]:
+def create_database(directory: str, password_file: str) -> list[str]:
     """Return the command that creates the data of a new cluster."""
     return [
         "initdb",
-        f"--pgdata={folder}",
+        f"--pgdata={directory}",
         f"--username={SUPERUSER}",  # by default it is named after the account that runs the server
         f"--pwfile={password_file}",
         "--auth=scram-sha-256",
@@ -308,11 +308,11 @@ def create_database(folder: str, password_file: str) -> list[str]:
     ]
 
 
-def copy_database(folder: str, source: str) -> list[str]:
+def copy_database(directory: str, source: str) -> list[str]:
     """Return the command that copies the primary's data, for a standby."""
     return [
         "pg_basebackup",
-        f"--pgdata={folder}",
+        f"--pgdata={directory}",
         f"--dbname={source}",
         "--write-recovery-conf",  # the copy starts as a standby that follows `source`
         "--checkpoint=fast",  # by default the primary spreads its checkpoint over minutes
@@ -359,20 +359,20 @@ class Postgres(PostgresClients):
         return sb.conda(f"postgresql={version}", "bin", "lib", "share", user="postgres")
 
     async def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
-        folder = f"{node.data}/db"
+        directory = f"{node.data}/db"
         primary = await self.find_other_primary(node, cluster)
-        marks = await node.run("find", folder, "-maxdepth", "1", *STANDBY_OR_EMPTY) if node.has_data else ""
+        marks = await node.run("find", directory, "-maxdepth", "1", *STANDBY_OR_EMPTY) if node.has_data else ""
         is_standby = "standby.signal" in marks
         before = []
         if primary is not None and not is_standby:
             # This is a new node, or a replaced primary, which may have commits that its successor lacks.
-            before.append(["rm", "-rf", folder])
-            before.append(copy_database(folder, source=format_source(primary, standby=node)))
+            before.append(["rm", "-rf", directory])
+            before.append(copy_database(directory, source=format_source(primary, standby=node)))
         elif not node.has_data:
-            before.append(create_database(folder, password_file=f"{node.files}/password"))
+            before.append(create_database(directory, password_file=f"{node.files}/password"))
         elif "postmaster.pid" in marks:
             # A crash during a start has left this lock file. The server would exit, and ask an operator to delete it.
-            before.append(["rm", f"{folder}/postmaster.pid"])
+            before.append(["rm", f"{directory}/postmaster.pid"])
 
         settings = choose_settings(node, cluster, options)
         major_version = await self.find_major_version(node)
@@ -385,7 +385,7 @@ class Postgres(PostgresClients):
             access_rules = access_rules.replace("scram-sha-256", "md5")
             password_hash = hash_password_with_md5(cluster.password)
 
-        command = ["postgres", "-D", folder]
+        command = ["postgres", "-D", directory]
         for name, value in settings.items():
             command += ["-c", f"{name}={value}"]
         return sb.Start(

@@ -289,7 +289,7 @@ class Redis(sb.KeyValue):
             "redis.conf": configure_server(node, cluster, fsync=options["fsync"]),
             "sentinel.conf": configure_sentinel(node, cluster),
         }
-        # Both programs record a fail-over in their configuration files. So they get copies in the data folder, once,
+        # Both programs record a fail-over in their configuration files. So they get copies in the data directory, once,
         # and these are synced, so that a power failure does not take them away.
         before = []
         if not node.has_data:

@@ -39,7 +39,7 @@ CLASS_PATH = (
     DEBIAN_JAR,
     "/usr/share/java/slf4j-simple.jar",
     f"{MAVEN_JARS}/*",
-    # Then the entries for the official image, which starts in ZooKeeper's own folder:
+    # Then the entries for the official image, which starts in ZooKeeper's own directory:
     "lib/*",
     "/conf",
 )
@@ -240,7 +240,7 @@ class ZooKeeper(sb.KeyValue):
     promises = PROMISES
 
     def release_recipe(self, version: str) -> sb.Recipe | None:
-        return sb.maven(f"org.apache.zookeeper:zookeeper:{version}", *PROVIDED_JARS, folder=MAVEN_JARS)
+        return sb.maven(f"org.apache.zookeeper:zookeeper:{version}", *PROVIDED_JARS, directory=MAVEN_JARS)
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
         number = cluster.nodes.index(node) + 1
@@ -251,7 +251,7 @@ class ZooKeeper(sb.KeyValue):
             # ZooKeeper looks up the name of every address. With this file, Java does not wait for a name server.
             "hosts": "".join(f"{peer.host} {peer.name}\n" for peer in cluster.nodes),
         }
-        # A server reads its number from the data folder. Sync it, so that a power failure does not take it away.
+        # A server reads its number from the data directory. Sync it, so that a power failure does not take it away.
         before = []
         if not node.has_data:
             before.append(["cp", f"{node.files}/myid", node.data])

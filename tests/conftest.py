@@ -324,20 +324,22 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
 
 @pytest.fixture(scope="session")
 def corpus() -> Path:
-    """The folder of histories recorded by others; use it with the mark `corpus`."""
+    """The directory of histories recorded by others; use it with the mark `corpus`."""
     return corpus_directory()
 
 
 @pytest.fixture(scope="session")
 def tickets(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder that installs the plug-in of examples/tickets, with its metadata, when it is on PYTHONPATH."""
-    folder = tmp_path_factory.mktemp("tickets")
-    source = folder / "source"
+    """A directory that installs the plug-in of examples/tickets, with its metadata, when it is on PYTHONPATH."""
+    directory = tmp_path_factory.mktemp("tickets")
+    source = directory / "source"
     shutil.copytree(ROOT / "examples" / "tickets", source, ignore=shutil.ignore_patterns("__pycache__"))
     code = "import sys, setuptools.build_meta as b; b.prepare_metadata_for_build_wheel(sys.argv[1])"
-    subprocess.run([sys.executable, "-c", code, str(folder)], cwd=source, check=True, capture_output=True, timeout=300)
-    shutil.copy(source / "tickets.py", folder / "tickets.py")
-    return folder
+    subprocess.run(
+        [sys.executable, "-c", code, str(directory)], cwd=source, check=True, capture_output=True, timeout=300
+    )
+    shutil.copy(source / "tickets.py", directory / "tickets.py")
+    return directory
 
 
 @pytest.fixture(autouse=True)

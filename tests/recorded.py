@@ -84,7 +84,7 @@ SENTENCES = {
 
 
 def list_commands() -> Iterator[str]:
-    """Yield the arguments of every command to record. A history's path is relative to the shared folder."""
+    """Yield the arguments of every command to record. A history's path is relative to the shared directory."""
     options = [f"--nemesis {fault}" for fault in registry.names("faults") if fault not in CLIENT_KINDS]
     for workload in registry.names("workloads"):
         options += [f"--workload {workload}"] * len(SETTINGS)  # once with each setting
@@ -98,10 +98,10 @@ def list_commands() -> Iterator[str]:
         yield f"run examples/{plan}.toml --seed 1"
     yield "run examples/crash-point.toml --seed 2 --bug ack-before-fsync"
     yield from CAMPAIGNS
-    for table, folder in (("corpus/manifest.csv", "corpus"), ("cases/cases.csv", "cases/histories")):
+    for table, directory in (("corpus/manifest.csv", "corpus"), ("cases/cases.csv", "cases/histories")):
         if (SHARED / table).exists():
             for row in csv.DictReader((SHARED / table).read_text().splitlines()):
-                yield f"check {folder}/{row['file']} {row.get('arguments', '')}".strip()
+                yield f"check {directory}/{row['file']} {row.get('arguments', '')}".strip()
 
 
 def summarize(verdict: dict[str, Any]) -> list[Any]:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-FOLDER = Path(__file__).resolve().parent / "released"
+DIRECTORY = Path(__file__).resolve().parent / "released"
 
 
 @dataclass(frozen=True)
@@ -18,7 +18,7 @@ class Finding:
     """An anomaly that splitbrain called a bug.
 
     Attributes:
-        run: The folder of the run or round that shows it.
+        run: The directory of the run or round that shows it.
         found_s: Seconds from the start of the hunt; None for a single run.
     """
 
@@ -45,7 +45,7 @@ class ReleasedBug:
     @property
     def plan(self) -> Path:
         """Its hand-made plan."""
-        return FOLDER / "plans" / f"{self.name}.toml"
+        return DIRECTORY / "plans" / f"{self.name}.toml"
 
     def is_shown_by(self, finding: Finding) -> bool:
         """Whether a finding has all the signs of this bug."""
@@ -67,7 +67,7 @@ class ReleasedBug:
 
 def load_bugs() -> list[ReleasedBug]:
     """Read bugs.toml."""
-    entries = tomllib.loads((FOLDER / "bugs.toml").read_text(encoding="utf-8"))
+    entries = tomllib.loads((DIRECTORY / "bugs.toml").read_text(encoding="utf-8"))
     return [ReleasedBug(name, **entry) for name, entry in entries.items()]
 
 

@@ -116,7 +116,7 @@ class Row:
 
 
 def build(subjects: Sequence[Subject]) -> None:
-    """Compile the store, and install each version of PySyncObj into a folder of its own."""
+    """Compile the store, and install each version of PySyncObj into a directory of its own."""
     if all(subject.product for subject in subjects):
         return
     if not shutil.which("go"):
@@ -168,15 +168,15 @@ def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
 def call_splitbrain(
     subject: Subject, words: Sequence[str], options: argparse.Namespace, awaited: Sequence[ReleasedBug] = ()
 ) -> Result:
-    """Run `splitbrain WORDS…` on a subject. Its runs and its output go to a folder of the subject's name.
+    """Run `splitbrain WORDS…` on a subject. Its runs and its output go to a directory of the subject's name.
 
     A hunt is interrupted once it has shown all `awaited` bugs, if there are any.
     """
-    folder = options.store / subject.name
-    folder.mkdir(parents=True, exist_ok=True)
-    log = folder / f"{words[0]}.log"
+    directory = options.store / subject.name
+    directory.mkdir(parents=True, exist_ok=True)
+    log = directory / f"{words[0]}.log"
     command = [*shlex.split(options.splitbrain), *words, *format_system(subject, may_choose=words[0] == "hunt")]
-    command += ["--seed", str(options.seed), "--store", str(folder), "--json"]
+    command += ["--seed", str(options.seed), "--store", str(directory), "--json"]
     with log.open("w", buffering=1) as output, tempfile.TemporaryFile("w+") as answer:
         print(shlex.join(command), file=output)
         with subprocess.Popen(command, stdout=answer, stderr=subprocess.PIPE, text=True) as process:
@@ -298,7 +298,7 @@ def hunt_release(release: str, awaited: Sequence[ReleasedBug], options: argparse
 
 
 def run_plan(bug: ReleasedBug, release: str, options: argparse.Namespace) -> Trial:
-    """Run a bug's plan, in a folder of that bug."""
+    """Run a bug's plan, in a directory of that bug."""
     own_options = argparse.Namespace(**vars(options) | {"store": options.store / bug.name})
     result = call_splitbrain(make_subject(release), ["run", str(bug.plan)], own_options)
     run = (result.log.parent / "latest").resolve()

@@ -1,10 +1,10 @@
 """Measure `splitbrain check` on recorded histories, with one process per file.
 
     python benchmarks/checkers/corpus.py                       those in examples/histories, two at a time
-    python benchmarks/checkers/corpus.py FOLDER --jobs 1       the .jsonl files of a folder
+    python benchmarks/checkers/corpus.py DIRECTORY --jobs 1       the .jsonl files of a directory
     python benchmarks/checkers/corpus.py --verify all          include the re-check of certificates
 
-If the folder has a `manifest.csv`, the last line lists the verdicts that differ from it.
+If the directory has a `manifest.csv`, the last line lists the verdicts that differ from it.
 docs/explanation/corpus-differences.md explains the differences for histories from other projects.
 """
 
@@ -42,9 +42,9 @@ def check(path: Path, verify: str) -> Measurement:
     return Measurement(name=path.name, wall_s=time.perf_counter() - began_s, exit_code=process.returncode)
 
 
-def read_expected_codes(folder: Path) -> dict[str, int]:
+def read_expected_codes(directory: Path) -> dict[str, int]:
     """Return the expected exit code of each file that has a verdict in the manifest."""
-    manifest = folder / "manifest.csv"
+    manifest = directory / "manifest.csv"
     if not manifest.is_file():
         return {}
     codes = {}
@@ -68,13 +68,13 @@ def print_differences(measurements: list[Measurement], expected_codes: dict[str,
 def main() -> int:
     """Print the total time, the slowest files and the verdicts that differ."""
     parser = argparse.ArgumentParser(description="Check recorded histories.")
-    parser.add_argument("folder", type=Path, nargs="?", default=EXAMPLES)
+    parser.add_argument("directory", type=Path, nargs="?", default=EXAMPLES)
     parser.add_argument("--jobs", type=int, default=2)
     parser.add_argument("--verify", choices=("none", "quick", "all"), default="none")
     options = parser.parse_args()
-    paths = sorted(options.folder.glob("*.jsonl"))
+    paths = sorted(options.directory.glob("*.jsonl"))
     if not paths:
-        print(f"{options.folder}: no .jsonl files there")
+        print(f"{options.directory}: no .jsonl files there")
         return 1
 
     began_s = time.perf_counter()
@@ -88,7 +88,7 @@ def main() -> int:
     for measurement in slowest_first[:SLOWEST_SHOWN]:
         print(f"  {measurement.wall_s:5.2f} s  {measurement.name}")
 
-    expected_codes = read_expected_codes(options.folder)
+    expected_codes = read_expected_codes(options.directory)
     if expected_codes:
         print_differences(measurements, expected_codes)
     return 0

@@ -62,8 +62,8 @@ def main() -> int:
     print(f"{'transactions':>12}{'none s':>9}{'none MB':>9}{'default s':>11}{'default MB':>12}  re-checked")
     exit_code = 0
     for length in lengths:
-        with tempfile.TemporaryDirectory() as folder:
-            path = Path(folder) / "history.jsonl"
+        with tempfile.TemporaryDirectory() as directory:
+            path = Path(directory) / "history.jsonl"
             write_history(path, length)
             unverified = measure(path, "none")
             default = measure(path, "quick")

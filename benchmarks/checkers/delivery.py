@@ -86,8 +86,8 @@ def generate_watch(records: int, is_wrong: bool) -> Iterator[Op]:
 
 def measure(model: str, events: Iterator[Op]) -> str:
     """Write a history, read and check it, and return its row of the table."""
-    with tempfile.TemporaryDirectory() as folder:
-        path = Path(folder) / "history.jsonl"
+    with tempfile.TemporaryDirectory() as directory:
+        path = Path(directory) / "history.jsonl"
         path.write_bytes(msgspec.json.Encoder().encode_lines(events))
         began_s = time.process_time()
         history = read_history(path, {"model": model})

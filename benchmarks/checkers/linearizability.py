@@ -113,8 +113,8 @@ class Measurement:
 
 def measure(case: Case, options: argparse.Namespace) -> Measurement:
     """Generate a history in one new process, and check it in another."""
-    with tempfile.TemporaryDirectory() as folder:
-        path = Path(folder) / "history.jsonl"
+    with tempfile.TemporaryDirectory() as directory:
+        path = Path(directory) / "history.jsonl"
         # Not in this process: the checker's process would inherit its peak of memory.
         with ProcessPoolExecutor(1) as generator:
             generator.submit(case.write, path).result()

@@ -176,8 +176,8 @@ def main() -> None:
     parser.add_argument("--keep", type=Path, metavar="FILE", help="write the history to FILE, and keep it")
     args = parser.parse_args()
 
-    with tempfile.TemporaryDirectory() as folder:
-        path = args.keep or Path(folder) / "history.jsonl"
+    with tempfile.TemporaryDirectory() as directory:
+        path = args.keep or Path(directory) / "history.jsonl"
         write_history(path, generate(args.operations, args.keys, args.broken))
         size_mib = path.stat().st_size / 2**20
         print(f"{args.operations:,} operations on {args.keys:,} keys, {size_mib:,.0f} MiB; --memory {args.memory}")

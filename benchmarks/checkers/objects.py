@@ -363,8 +363,8 @@ def measure(checker: Any, path: Path) -> str:
 def print_rows(name: str, model: str, valid_events: list[Op]) -> None:
     """Print the rows of a history and of its wrong copy. Each is measured in a new process."""
     for label, events in (("", valid_events), ("wrong", swap_two_results(valid_events))):
-        with tempfile.TemporaryDirectory() as folder:
-            path = Path(folder) / "history.jsonl"
+        with tempfile.TemporaryDirectory() as directory:
+            path = Path(directory) / "history.jsonl"
             write_history(path, model, events)
             command = [sys.executable, __file__, "--file", str(path), "--only", name]
             figures = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout

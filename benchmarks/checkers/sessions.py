@@ -414,8 +414,8 @@ def main(words: Sequence[str]) -> None:
         case ["values", *rest]:
             print_unversioned_grid(parse_length(rest))
         case _:
-            with tempfile.TemporaryDirectory() as folder:
-                print_main_table(Path(folder) / "history.jsonl", parse_length(words))
+            with tempfile.TemporaryDirectory() as directory:
+                print_main_table(Path(directory) / "history.jsonl", parse_length(words))
 
 
 if __name__ == "__main__":

@@ -143,8 +143,8 @@ def main() -> None:
     for length in LENGTHS:
         if length > longest:
             break
-        with tempfile.TemporaryDirectory() as folder:
-            path = Path(folder) / "history.jsonl"
+        with tempfile.TemporaryDirectory() as directory:
+            path = Path(directory) / "history.jsonl"
             write_history(path, length)
             command = [sys.executable, __file__, "--file", str(path)]
             row = subprocess.run(command, check=True, capture_output=True, text=True).stdout

@@ -1,6 +1,6 @@
 """Registers on one Raft group of OxideDB, wired as its launcher does. Reads use its ReadIndex.
 
-    oxidedb_server.py NODE PEERS FOLDER
+    oxidedb_server.py NODE PEERS DIRECTORY
 
 SQLite syncs every commit, which OxideDB's README asks for if power may fail. All else is the default.
 """
@@ -39,7 +39,7 @@ def execute(node: MemoryRaftNode, request: Message) -> Message:
 
 def main() -> None:
     """Clients use the port in PEERS, and the library uses the next one."""
-    name, peers, folder = sys.argv[1:]
+    name, peers, directory = sys.argv[1:]
     addresses = parse_peers(peers)
     own_id = int(name.removeprefix("n"))
     others = {int(peer.removeprefix("n")): f"{host}:{port + 1}" for peer, (host, port) in addresses.items()}
@@ -48,7 +48,7 @@ def main() -> None:
         node_id=own_id,
         peers=sorted(others),
         state_machine=MVCCStateMachine(),
-        storage=create_raft_storage(engine=SQLiteEngine(f"{folder}/raft.db", synchronous="FULL")),
+        storage=create_raft_storage(engine=SQLiteEngine(f"{directory}/raft.db", synchronous="FULL")),
         network_client=RaftNetworkClient(others),
     )
     server = grpc.server(ThreadPoolExecutor(max_workers=10))

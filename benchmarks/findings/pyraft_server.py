@@ -1,6 +1,6 @@
 """Registers on pyraft. Its own `get` reads locally, so a command of ours sends reads through the log.
 
-    pyraft_server.py NODE PEERS FOLDER
+    pyraft_server.py NODE PEERS DIRECTORY
 
 pyraft starts empty unless an operator names a checkpoint, so don't kill it.
 """
@@ -38,8 +38,8 @@ def execute(node: RaftNode, request: Message) -> Message:
 
 def main() -> None:
     """Clients use the port in PEERS, and the library uses the next two."""
-    name, peers, folder = sys.argv[1:]
-    os.chdir(folder)  # the library writes its log into the current folder
+    name, peers, directory = sys.argv[1:]
+    os.chdir(directory)  # the library writes its log into the current directory
     logging.getLogger("pyraft").setLevel(logging.INFO)
     addresses = parse_peers(peers)
     ensemble = {peer: f"{host}:{port + 1}" for peer, (host, port) in addresses.items()}

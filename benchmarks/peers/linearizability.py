@@ -138,13 +138,13 @@ def main() -> None:
     rounds = parser.parse_args().rounds
     if shutil.which("go") is None:
         sys.exit("Porcupine is a Go module, and there is no `go` here: see https://go.dev/doc/install.")
-    with tempfile.TemporaryDirectory() as folder:
-        porcupine = Path(folder) / "porcupine"
+    with tempfile.TemporaryDirectory() as directory:
+        porcupine = Path(directory) / "porcupine"
         subprocess.run(["go", "build", "-o", str(porcupine), "."], cwd=HERE / "porcupine", check=True)
         print("| " + " | ".join(COLUMNS) + " |")
         print("|" + "---:|" * len(COLUMNS))
         for row in ROWS:
-            cells = compare(row, porcupine, Path(folder) / "history.jsonl", rounds)
+            cells = compare(row, porcupine, Path(directory) / "history.jsonl", rounds)
             print("| " + " | ".join(cells) + " |", flush=True)
 
 

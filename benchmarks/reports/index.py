@@ -1,6 +1,6 @@
 """Measure how long it takes to build the index of a large store, to add a run to it, and to open it in a browser.
 
-    .venv/bin/python benchmarks/reports/index.py [RUNS [FOLDER]]        default: 10,000 in a temporary folder
+    .venv/bin/python benchmarks/reports/index.py [RUNS [DIRECTORY]]        default: 10,000 in a temporary directory
 
 The store has 30 nights of 12 configurations under 5 faults. Each run directory holds only its record, which is all
 that the index reads. The findings are made up, so that the page shows every state.
@@ -139,7 +139,7 @@ def measure_store(runs: int, store: Path) -> None:
 
 
 def main(arguments: Sequence[str]) -> None:
-    """Measure with the number of runs and the folder that the command line gives."""
+    """Measure with the number of runs and the directory that the command line gives."""
     runs = int(arguments[0]) if arguments else 10_000
     with tempfile.TemporaryDirectory() as scratch:
         store = arguments[1] if len(arguments) > 1 else f"{scratch}/store"

@@ -143,18 +143,18 @@ def invent_result(history: History) -> Result:
     )
 
 
-def write_page(folder: Path, count: int) -> tuple[Path, float]:
+def write_page(directory: Path, count: int) -> tuple[Path, float]:
     """Write the page of a history, and return its path and the processor seconds. An existing history is reused."""
-    history_path = folder / f"{count}.jsonl"
+    history_path = directory / f"{count}.jsonl"
     if not history_path.exists():
         write_history(history_path, count)
     history = read_history(history_path)
     result = invent_result(history)
 
-    page = folder / f"{count}.html"
+    page = directory / f"{count}.html"
     began_s = time.process_time()
     counterexample = build_counterexample(result, CounterexampleSources(history))
-    write_history_page(page, [str(folder / "history.jsonl")], result, counterexample, history)
+    write_history_page(page, [str(directory / "history.jsonl")], result, counterexample, history)
     return page, time.process_time() - began_s
 
 
@@ -235,9 +235,9 @@ def main(arguments: Sequence[str]) -> None:
     print("|---|---|---|---|---|---|---|---|---|")
     counts = [int(text) for text in arguments] or OPERATIONS
     with tempfile.TemporaryDirectory() as scratch:
-        folder = Path(os.environ.get("SPLITBRAIN_BENCH") or scratch)
+        directory = Path(os.environ.get("SPLITBRAIN_BENCH") or scratch)
         for count in counts:
-            page, writing_s = write_page(folder, count)
+            page, writing_s = write_page(directory, count)
             times = measure(page)
             frame_p95_ms = quantiles(times.frames_ms, n=20)[-1]
             print(

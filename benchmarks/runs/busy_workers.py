@@ -88,8 +88,8 @@ def main():
         silence_logs=logging.ERROR,
     )
     exit_code = 0
-    with cluster, tempfile.TemporaryDirectory() as folder:
-        store = Path(folder)
+    with cluster, tempfile.TemporaryDirectory() as directory:
+        store = Path(directory)
         address = cluster.scheduler_address.replace("tcp://", "dask://")
         campaigns = {
             "nightly": Night([NightConfiguration(NightCase(name="sleep", plan=plan), options.cases)]),

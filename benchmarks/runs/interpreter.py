@@ -35,9 +35,9 @@ class NoOpClient:
         """Do nothing: there is no connection."""
 
 
-async def time_interpreter(ops: int, workers: int, folder: Path) -> float:
+async def time_interpreter(ops: int, workers: int, directory: Path) -> float:
     """Return the processor seconds that the interpreter needs for `ops` operations."""
-    recorder = Recorder(folder / f"history-{workers}-{ops}.jsonl", Header(splitbrain=1), clock.monotonic_ns)
+    recorder = Recorder(directory / f"history-{workers}-{ops}.jsonl", Header(splitbrain=1), clock.monotonic_ns)
     interpreter = Interpreter(
         recorder,
         concurrency=workers,
@@ -92,14 +92,14 @@ async def time_task_switches(ops: int, workers: int) -> float:
     return seconds
 
 
-def measure_row(ops: int, workers: int, rounds: int, folder: Path) -> str:
+def measure_row(ops: int, workers: int, rounds: int, directory: Path) -> str:
     """Return a row of the table, from the fastest of several rounds."""
     baseline_s = min(asyncio.run(time_task_switches(ops, workers)) for _ in range(rounds))
     times_s = []
     for _ in range(rounds):
         gc.collect()
-        round_folder = Path(tempfile.mkdtemp(dir=folder))
-        times_s.append(asyncio.run(time_interpreter(ops, workers, round_folder)))
+        round_directory = Path(tempfile.mkdtemp(dir=directory))
+        times_s.append(asyncio.run(time_interpreter(ops, workers, round_directory)))
     interpreter_s = min(times_s)
     rate = ops / interpreter_s
     ratio = interpreter_s / baseline_s
@@ -114,10 +114,10 @@ def main() -> None:
     parser.add_argument("--runs", type=int, default=3, help="repetitions; the fastest is shown")
     arguments = parser.parse_args()
     print(f"{'workers':>7}  {'ops/s':>9}  {'µs/op':>6}  {'task switches/s':>17}  {'ratio':>5}")
-    with tempfile.TemporaryDirectory() as folder:
-        asyncio.run(time_interpreter(10_000, 10, Path(folder)))  # warm up
+    with tempfile.TemporaryDirectory() as directory:
+        asyncio.run(time_interpreter(10_000, 10, Path(directory)))  # warm up
         for workers in arguments.workers:
-            print(measure_row(arguments.ops, workers, arguments.rounds, Path(folder)))
+            print(measure_row(arguments.ops, workers, arguments.rounds, Path(directory)))
 
 
 if __name__ == "__main__":

@@ -3,8 +3,8 @@
     sudo python benchmarks/runs/killed_hunt.py                    as root, with disks of their own for the nodes
     sudo python benchmarks/runs/killed_hunt.py --user nobody      that user must be able to run this Python
 
-Each hunt has its own folders for ledgers, temporary files and disks. So its `cleanup` touches no other run, and this
-program looks only for what that hunt made. It exits with 1 if anything is left.
+Each hunt has its own directories for ledgers, temporary files and disks. So its `cleanup` touches no other run, and
+this program looks only for what that hunt made. It exits with 1 if anything is left.
 """
 
 import argparse
@@ -30,8 +30,8 @@ HUNT = ["hunt", "--server", SERVER, "--client", f"{sys.executable} {EXAMPLES}/cl
 HUNT += ["--rate", "20", "--run-time", "4", "--interval", "0.5", "--fault-duration", "1", "--keep-going", "--jobs", "1"]
 MOMENTS = (
     ("the ledger", "state/splitbrain/*.jsonl", 0.0),
-    ("the run's folder", "tmp/splitbrain-2*", 0.0),
-    ("the run's folder", "tmp/splitbrain-2*", 0.1),
+    ("the run's directory", "tmp/splitbrain-2*", 0.0),
+    ("the run's directory", "tmp/splitbrain-2*", 0.1),
     ("the network", "tmp/splitbrain-2*/n3/probes", 0.0),
     ("the first log", "tmp/splitbrain-2*/n1/server.log", 0.05),
     ("the network", "tmp/splitbrain-2*/n3/probes", 0.1),
@@ -40,21 +40,21 @@ MOMENTS = (
     ("the history", "tmp/splitbrain-work-*/*/2*/history*", 3.0),
     ("the logs' copy", "tmp/splitbrain-work-*/*/2*/nodes/n3", 0.0),
 )
-"""What must appear, its files below the hunt's folder, and the seconds from then until the kill."""
+"""What must appear, its files below the hunt's directory, and the seconds from then until the kill."""
 WAIT_S = 120.0
 DYING_S = 5.0
 """How long a process that was killed may take to disappear."""
 
 
-def list_leftovers(folder, run_ids):
-    """List what exists of the hunt in `folder`, by kind. It asks the kernel, and not the hunt's ledgers."""
+def list_leftovers(directory, run_ids):
+    """List what exists of the hunt in `directory`, by kind. It asks the kernel, and not the hunt's ledgers."""
     link_names = [f"sb{hashlib.sha256(run_id.encode()).hexdigest()[:6]}" for run_id in run_ids]
     # The store stays on purpose, and so does the note of which Python files the user has run.
-    files = [*(folder / "tmp").iterdir(), *(folder / "state").glob("splitbrain/*")]
+    files = [*(directory / "tmp").iterdir(), *(directory / "state").glob("splitbrain/*")]
     return {
-        "process": list_processes(folder),
-        "mount": list_mounts_below(str(folder)),
-        "loop device": find_lines(["losetup", "--list"], [str(folder)]),
+        "process": list_processes(directory),
+        "mount": list_mounts_below(str(directory)),
+        "loop device": find_lines(["losetup", "--list"], [str(directory)]),
         "namespace": find_lines(["ip", "netns"], run_ids),
         "link": find_lines(["ip", "-oneline", "link"], link_names),
         "route": find_lines(["ip", "route", "show", "table", "all"], link_names),
@@ -62,12 +62,12 @@ def list_leftovers(folder, run_ids):
     }
 
 
-def list_processes(folder):
+def list_processes(directory):
     """The processes that have inherited the hunt's TMPDIR."""
     processes = []
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):
-            if f"TMPDIR={folder}/".encode() in (process / "environ").read_bytes():
+            if f"TMPDIR={directory}/".encode() in (process / "environ").read_bytes():
                 processes.append(f"{process.name} {(process / 'comm').read_text().strip()}")
     return processes
 
@@ -87,15 +87,15 @@ def wait_until(condition, limit_s):
     return True
 
 
-def kill_hunt(folder, account, seed, pattern, delay_s):
+def kill_hunt(directory, account, seed, pattern, delay_s):
     """Start a hunt, kill it, and clean up. Returns what existed just after the kill, and what is left in the end."""
-    for path in (folder, folder / "tmp", folder / "state"):
+    for path in (directory, directory / "tmp", directory / "state"):
         path.mkdir(exist_ok=True)
         path.chmod(0o755)
         os.chown(path, account.pw_uid, account.pw_gid)
-    temporary = str(folder / "tmp")
-    folders = {"TMPDIR": temporary, "SPLITBRAIN_VOLUMES": temporary, "XDG_STATE_HOME": str(folder / "state")}
-    settings = {"cwd": folder, "env": os.environ | folders, "stdout": subprocess.DEVNULL}
+    temporary = str(directory / "tmp")
+    directories = {"TMPDIR": temporary, "SPLITBRAIN_VOLUMES": temporary, "XDG_STATE_HOME": str(directory / "state")}
+    settings = {"cwd": directory, "env": os.environ | directories, "stdout": subprocess.DEVNULL}
     settings |= {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": []}
     # A first round tries only some of the kinds, so each hunt gets one. Only root can cut the power.
     kinds = ("power", "power", "pause") if account.pw_uid == 0 else ("kill", "partition", "pause")
@@ -103,19 +103,19 @@ def kill_hunt(folder, account, seed, pattern, delay_s):
     words = [*SPLITBRAIN, *HUNT, "--nemesis", fault, "--seed", str(seed), "--store", "store"]
 
     with subprocess.Popen(words, stderr=subprocess.PIPE, text=True, **settings) as hunt:
-        has_appeared = wait_until(lambda: any(folder.glob(pattern)) or hunt.poll() is not None, WAIT_S)
+        has_appeared = wait_until(lambda: any(directory.glob(pattern)) or hunt.poll() is not None, WAIT_S)
         time.sleep(delay_s)
         was_running = hunt.poll() is None
         hunt.kill()
         errors = hunt.stderr.read()
-    # The folder of a run is splitbrain-<run>-<token>.
-    run_ids = {path.name.partition("-")[2].rpartition("-")[0] for path in folder.glob("tmp/splitbrain-2*")}
-    before = list_leftovers(folder, run_ids)
+    # The directory of a run is splitbrain-<run>-<token>.
+    run_ids = {path.name.partition("-")[2].rpartition("-")[0] for path in directory.glob("tmp/splitbrain-2*")}
+    before = list_leftovers(directory, run_ids)
     subprocess.run([*SPLITBRAIN, "cleanup", "--on", "local"], check=True, **settings)
     if not (has_appeared and was_running):
         sys.exit(f"The hunt did not get as far as {pattern}: {errors}")
-    wait_until(lambda: not list_processes(folder), DYING_S)
-    return before, list_leftovers(folder, run_ids)
+    wait_until(lambda: not list_processes(directory), DYING_S)
+    return before, list_leftovers(directory, run_ids)
 
 
 def main():
@@ -125,8 +125,8 @@ def main():
     account = pwd.getpwnam(parser.parse_args().user)
     is_clean = True
     for seed, (name, pattern, delay_s) in enumerate(MOMENTS, 1):
-        with tempfile.TemporaryDirectory(prefix="killed-hunt-") as folder:
-            before, after = kill_hunt(Path(folder).resolve(), account, seed, pattern, delay_s)
+        with tempfile.TemporaryDirectory(prefix="killed-hunt-") as directory:
+            before, after = kill_hunt(Path(directory).resolve(), account, seed, pattern, delay_s)
         counts = ", ".join(f"{kind} {len(things)}" for kind, things in before.items() if things)
         left = [f"{kind} {thing}" for kind, things in after.items() for thing in things]
         print(f"{delay_s:4.2f} s after {name}: {counts}; left: {'; '.join(left) or 'nothing'}", flush=True)

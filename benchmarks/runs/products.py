@@ -1,6 +1,6 @@
 """Run the plain command of each product once, and print its verdict, its time and the memory of its containers.
 
-    python benchmarks/runs/products.py [PRODUCT...] [--store FOLDER]
+    python benchmarks/runs/products.py [PRODUCT...] [--store DIRECTORY]
 
 Without names, it runs every product. The time is the wall time of the whole command, so a first run includes building
 the images. The memory is the largest sum over the run's containers, without the cache of files that they no longer use.

@@ -1,8 +1,8 @@
 """Measure the simulation in processor time: its event loop, a connection, the built-in store and whole runs.
 
     python benchmarks/runs/simulation.py
-    pip download --no-deps --ignore-requires-python -d FOLDER simloop     # optional: compare with it
-    PYTHONPATH=FOLDER/simloop-0.2.2-py3-none-any.whl python benchmarks/runs/simulation.py
+    pip download --no-deps --ignore-requires-python -d DIRECTORY simloop     # optional: compare with it
+    PYTHONPATH=DIRECTORY/simloop-0.2.2-py3-none-any.whl python benchmarks/runs/simulation.py
 
 simloop requires Python 3.12 for `Handle.get_context`. This program adds that method on 3.11.
 """

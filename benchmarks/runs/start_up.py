@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
-FOLDERS = ("splitbrain", "harness", "checkers", "reports", "workloads", "system_under_test")
+DIRECTORIES = ("splitbrain", "harness", "checkers", "reports", "workloads", "system_under_test")
 PYTEST = "pytest"
 """Stands for the start of pytest, which loads our plug-in into every session."""
 COMMANDS = (
@@ -61,8 +61,8 @@ class InnerImport(NamedTuple):
 
 
 def find_inner_imports() -> Iterator[InnerImport]:
-    """Yield the imports inside functions, in all source folders."""
-    for path in sorted(path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py")):
+    """Yield the imports inside functions, in all source directories."""
+    for path in sorted(path for directory in DIRECTORIES for path in (ROOT / directory).rglob("*.py")):
         statements = set()
         for function in ast.walk(ast.parse(path.read_text())):
             if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):

@@ -38,9 +38,9 @@ OPTIONS: dict[str, Any] = {"election": "none", "heartbeat_ms": 50, "election_tim
 class LocalMachine:
     """The disk, clocks and random numbers of one node."""
 
-    def __init__(self, name: str, folder: Path) -> None:
+    def __init__(self, name: str, directory: Path) -> None:
         self.name = name
-        self.disk = RealDisk(folder)
+        self.disk = RealDisk(directory)
         self.random: Random = Streams(1).stream(name)
 
     def monotonic_ns(self) -> int:
@@ -55,9 +55,9 @@ class LocalMachine:
         """Discard the message."""
 
 
-def start(name: str, folder: Path, snapshot_entries: int) -> asyncio.Future[None]:
+def start(name: str, directory: Path, snapshot_entries: int) -> asyncio.Future[None]:
     """Start a node as a task."""
-    machine = LocalMachine(name, folder / name)
+    machine = LocalMachine(name, directory / name)
     options = OPTIONS | {"snapshot_entries": snapshot_entries}
     return asyncio.ensure_future(SYSTEM.program(machine, ADDRESSES, options))
 
@@ -101,14 +101,14 @@ async def wait_until_applied(node: str, index: int) -> None:
 async def measure(entries: int, snapshot_entries: int) -> tuple[float, int]:
     """Return the seconds to catch up, and the last index in the follower's snapshot."""
     with tempfile.TemporaryDirectory() as scratch:
-        folder = Path(scratch)
-        tasks = [start(node, folder, snapshot_entries) for node in NODES[:2]]
+        directory = Path(scratch)
+        tasks = [start(node, directory, snapshot_entries) for node in NODES[:2]]
         try:
             await wait_until_applied("n2", 1)
             await fill(entries)
             leader = await fetch_status("n1")
             began_ns = monotonic_ns()
-            tasks.append(start("n3", folder, snapshot_entries))
+            tasks.append(start("n3", directory, snapshot_entries))
             await wait_until_applied("n3", leader["last_index"])
             seconds = (monotonic_ns() - began_ns) / 1e9
             follower = await fetch_status("n3")

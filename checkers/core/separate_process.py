@@ -293,12 +293,12 @@ def serve(connection: Connection, _argument: str) -> None:
     sys.meta_path.append(modules)
     while True:
         try:
-            import_path, folder, module_files, task = connection.recv()
+            import_path, directory, module_files, task = connection.recv()
         except EOFError:
             return
         sys.path[:] = import_path
         modules.files = module_files
-        os.chdir(folder)
+        os.chdir(directory)
         try:
             connection.send(_run_task(task, connection))
         except Exception as error:

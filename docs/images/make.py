@@ -1,7 +1,7 @@
 """Takes the pictures of the README and the tutorial from the pages of real runs: `make pictures`.
 
-Each function below types the commands of one page of the tutorial in an empty folder. All need Chromium, `etcd` needs a
-Docker engine, and the last three need network namespaces. `make pictures ONLY=demo` runs only that function.
+Each function below types the commands of one page of the tutorial in an empty directory. All need Chromium, `etcd`
+needs a Docker engine, and the last three need network namespaces. `make pictures ONLY=demo` runs only that function.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ CLIENT = "python3 examples/any-language/client.py"
 OWN_SERVER = f"--server '{SERVER}' --client '{CLIENT}'"
 
 
-def run_splitbrain(arguments: str, folder: Path, *, exit_code: int, is_fixed: bool = False) -> None:
+def run_splitbrain(arguments: str, directory: Path, *, exit_code: int, is_fixed: bool = False) -> None:
     """Run a command, and stop unless it ends as the tutorial says. `is_fixed` removes the example store's bug."""
     environment = dict(os.environ)
     if is_fixed:
         environment["FIXED"] = "1"
     command = ["splitbrain", *shlex.split(arguments)]
-    finished = subprocess.run(command, cwd=folder, env=environment, check=False)  # noqa: S603
+    finished = subprocess.run(command, cwd=directory, env=environment, check=False)  # noqa: S603
     if finished.returncode != exit_code:
         sys.exit(f"`splitbrain {arguments}` exited with {finished.returncode}, not with {exit_code}.")
 
@@ -55,40 +55,40 @@ def photograph(
         browser.close()
 
 
-def picture_demo(folder: Path) -> None:
+def picture_demo(directory: Path) -> None:
     """The second run of `make demo`, and the tutorial's run that loses writes."""
-    run_splitbrain("demo", folder, exit_code=0)
-    report = folder / "store/latest/report.html"
+    run_splitbrain("demo", directory, exit_code=0)
+    report = directory / "store/latest/report.html"
     photograph(report, "report-light", height=650)
     photograph(report, "report-dark", height=650, scheme="dark")
-    run_splitbrain("run --nemesis partition --target leader --replication async --seed 11", folder, exit_code=1)
+    run_splitbrain("run --nemesis partition --target leader --replication async --seed 11", directory, exit_code=1)
     photograph(report, "timeline", height=590, heading="Timeline")
 
 
-def picture_etcd(folder: Path) -> None:
+def picture_etcd(directory: Path) -> None:
     """A stale read from etcd."""
-    run_splitbrain("run etcd --read serializable --nemesis partition --time-limit 15", folder, exit_code=1)
-    photograph(folder / "store/latest/report.html", "etcd", height=590)
+    run_splitbrain("run etcd --read serializable --nemesis partition --time-limit 15", directory, exit_code=1)
+    photograph(directory / "store/latest/report.html", "etcd", height=590)
 
 
-def picture_server(folder: Path) -> None:
+def picture_server(directory: Path) -> None:
     """The example store without faults."""
-    run_splitbrain(f"run {OWN_SERVER} --nemesis none --time-limit 5", folder, exit_code=0)
-    photograph(folder / "store/latest/report.html", "your-server", height=450)
+    run_splitbrain(f"run {OWN_SERVER} --nemesis none --time-limit 5", directory, exit_code=0)
+    photograph(directory / "store/latest/report.html", "your-server", height=450)
 
 
-def picture_hunt(folder: Path) -> None:
+def picture_hunt(directory: Path) -> None:
     """A hunt that finds the bug of the example store."""
-    run_splitbrain(f"hunt {OWN_SERVER} --check linearizability,durability", folder, exit_code=1)
-    photograph(folder / "store/hunt/latest/hunt.html", "hunt", height=765)
+    run_splitbrain(f"hunt {OWN_SERVER} --check linearizability,durability", directory, exit_code=1)
+    photograph(directory / "store/hunt/latest/hunt.html", "hunt", height=765)
 
 
-def picture_nightly(folder: Path) -> None:
+def picture_nightly(directory: Path) -> None:
     """A night without that bug, and then one with it."""
     night = "nightly examples/nightly-own-server.toml --store nightly-store"
-    run_splitbrain(night, folder, exit_code=0, is_fixed=True)
-    run_splitbrain(night, folder, exit_code=1)
-    photograph(folder / "nightly-store/nights/latest.html", "nightly", height=668)
+    run_splitbrain(night, directory, exit_code=0, is_fixed=True)
+    run_splitbrain(night, directory, exit_code=1)
+    photograph(directory / "nightly-store/nights/latest.html", "nightly", height=668)
 
 
 PICTURES = {
@@ -105,9 +105,9 @@ def main(pattern: str = "*") -> None:
     for name, take_picture in PICTURES.items():
         if fnmatch(name, pattern):
             with tempfile.TemporaryDirectory() as temporary:
-                folder = Path(temporary)
-                shutil.copytree(EXAMPLES, folder / "examples")
-                take_picture(folder)
+                directory = Path(temporary)
+                shutil.copytree(EXAMPLES, directory / "examples")
+                take_picture(directory)
 
 
 if __name__ == "__main__":

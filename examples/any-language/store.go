@@ -41,9 +41,9 @@ type leader struct {
 	isFixed  bool
 }
 
-// openLeader recovers the entries that earlier starts left in the folder.
-func openLeader(folder string) *leader {
-	file, err := os.OpenFile(filepath.Join(folder, "log"), os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o644)
+// openLeader recovers the entries that earlier starts left in the directory.
+func openLeader(directory string) *leader {
+	file, err := os.OpenFile(filepath.Join(directory, "log"), os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o644)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -160,11 +160,11 @@ func main() {
 	node := os.Args[1]
 	port := os.Args[2]
 	leaderName, addresses := parsePeers(os.Args[3])
-	folder := os.Args[4]
+	directory := os.Args[4]
 
 	var handler http.Handler
 	if node == leaderName {
-		l := openLeader(folder)
+		l := openLeader(directory)
 		go l.flushEverySecond()
 		handler = l
 	} else {

@@ -7,10 +7,10 @@
 import { appendFileSync, existsSync, readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 
-const [node, port, peers, folder] = process.argv.slice(2)
+const [node, port, peers, directory] = process.argv.slice(2)
 const addresses = Object.fromEntries(peers.split(',').map((peer) => peer.split('=')))
 const [leader, ...followers] = Object.keys(addresses)
-const logPath = `${folder}/log`
+const logPath = `${directory}/log`
 const isFixed = Boolean(process.env.FIXED)
 
 const entries = new Map() // key → { value, revision }

@@ -43,13 +43,13 @@ class Reply(NamedTuple):
 class Node:
     """One node: its copy of the data, its log, and whom it takes for the leader."""
 
-    def __init__(self, name, addresses, folder):
+    def __init__(self, name, addresses, directory):
         self.name = name
         self.addresses = addresses
         self.leader = next(iter(addresses))
         self.entries = {}
         self.lock = threading.RLock()
-        self.log = Path(folder, "log").open("a+")  # noqa: SIM115 (it stays open until the process ends)
+        self.log = Path(directory, "log").open("a+")  # noqa: SIM115 (it stays open until the process ends)
 
     def recover(self):
         """Apply the writes that earlier starts left in the log."""
@@ -177,9 +177,9 @@ class Server(ThreadingHTTPServer):
 
 def main(make_node=Node):
     """Recover from the log, and serve until killed."""
-    name, port, peers, folder = sys.argv[1:]
+    name, port, peers, directory = sys.argv[1:]
     addresses = dict(peer.split("=") for peer in peers.split(","))
-    node = make_node(name, addresses, folder)
+    node = make_node(name, addresses, directory)
     node.recover()
     if not os.environ.get("FIXED"):
         threading.Thread(target=node.keep_choosing_leader, daemon=True).start()

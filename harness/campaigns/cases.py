@@ -167,9 +167,9 @@ class WorkerContext:
 
     def repeat(self, finished: FinishedRun, record: Detail = "nothing") -> FinishedRun:
         """Repeat a simulated run. It writes inside the first run's directory, so a killed worker leaves no files."""
-        with tempfile.TemporaryDirectory(dir=self.run.path) as folder:
+        with tempfile.TemporaryDirectory(dir=self.run.path) as directory:
             limit = _search_limit_s(finished.plan)
-            return execute(finished.test, Path(folder), [self.watchdog], record=record, processor_limit_s=limit)
+            return execute(finished.test, Path(directory), [self.watchdog], record=record, processor_limit_s=limit)
 
     def execute_aside(
         self, test: Test, *, replaces_run: Callable[[FinishedRun], bool] = lambda _finished: False
@@ -179,8 +179,8 @@ class WorkerContext:
         Args:
             replaces_run: Says whether its files take the place of those in `run`. Otherwise they are removed.
         """
-        with tempfile.TemporaryDirectory(prefix=f"{self.run.run_id}-", dir=self.run.path) as folder:
-            aside = Run(Path(folder))
+        with tempfile.TemporaryDirectory(prefix=f"{self.run.run_id}-", dir=self.run.path) as directory:
+            aside = Run(Path(directory))
             _log_start(aside, test.plan)
             limit_s = _search_limit_s(test.plan)
             monitors = _list_search_monitors(test)

@@ -29,7 +29,7 @@ from splitbrain.harness.campaigns.runner import Campaign, run_campaign
 from splitbrain.harness.campaigns.tally import RunTally
 from splitbrain.harness.publishing.counterexamples import build_run_counterexample, list_finished, read_result
 from splitbrain.harness.publishing.keep import begin_run, keep, write_reports
-from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
+from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.candidates import WantedAnomalies, choose_anomalies, find_wanted
@@ -132,7 +132,7 @@ def reduce_finding(
         raise
     except SplitbrainError as error:
         return _annotate(run, ExperimentResults(sentences=(f"It was not reduced. {error}",)))
-    with suppress(StoreError):  # the finding may be in somebody else's folder
+    with suppress(StoreError):  # the finding may be in somebody else's directory
         _annotate(run, ExperimentResults(sentences=reduced.counterexample.tried))
     if recovery := read_experiments(run).recovery:  # it explains the limit in the reduced plan
         tried = msgspec.structs.replace(read_experiments(reduced.run), recovery=recovery)
@@ -275,7 +275,7 @@ def _reduce_real(
         trials.is_over = True
 
     timer = threading.Timer(limit_s, end)
-    with scratch_folder(in_memory=False) as scratch:
+    with scratch_directory(in_memory=False) as scratch:
         with open_workers(jobs, executor, [trials.plan]) as workers:
             timer.start()
             try:
@@ -294,7 +294,7 @@ def _store_best_trial(trials: _TrialCampaign, store: Path) -> ReducedFinding:
     sentences = _describe_trials(trials)
     if best is None or best not in trials.failing:
         return _annotate(trials.finding, ExperimentResults(sentences=sentences))
-    with suppress(StoreError):  # the finding may be in somebody else's folder
+    with suppress(StoreError):  # the finding may be in somebody else's directory
         original_ids = [fault.window.id for fault in best.faults]
         _annotate(trials.finding, _build_tried(sentences, original_ids))
     reduced_run = _copy_run(trials.failing[best], store)

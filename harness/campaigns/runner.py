@@ -26,7 +26,7 @@ import msgspec
 
 from splitbrain.archive import manifests as manifests
 from splitbrain.archive.record import Record
-from splitbrain.archive.store import Run, create_folder
+from splitbrain.archive.store import Run, create_directory
 from splitbrain.base import clock, shutdown
 from splitbrain.base.errors import InfrastructureError, SplitbrainError, StoreError, UndoError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
@@ -61,11 +61,11 @@ class Campaign:
             with too few decided runs exits with 2, but other shards may have enough.
         planned: For a night: the name and the seed of each case, which its manifest records before the first begins.
         leaves_manifest: False if no summary should count it.
-        summary_folder: Set it if the index sums the campaign up in a few records. The campaign then gets a directory
-            in this folder of the store, with its kept runs in `runs/`. Without it, each run has its own record.
+        summary_directory: Set it if the index sums the campaign up in a few records. The campaign then gets a directory
+            in this directory of the store, with its kept runs in `runs/`. Without it, each run has its own record.
         is_in_order: Whether `add` gets results in the order of the cases, and not as they arrive.
         is_over: Set it to drop the cases that are under way.
-        manifest_folder: The directory of its manifest, once `announce` has written that.
+        manifest_directory: The directory of its manifest, once `announce` has written that.
     """
 
     size: int | None = None
@@ -76,17 +76,17 @@ class Campaign:
     provisional_codes: tuple[int, ...] = ()
     planned: tuple[tuple[str, int], ...] = ()
     leaves_manifest: bool = True
-    summary_folder: str = ""
+    summary_directory: str = ""
     is_in_order: bool = False
     is_over: bool = False
-    manifest_folder: Run | None = None
+    manifest_directory: Run | None = None
 
     def next_case(self) -> Case[Any] | None:
         """Return the next case, or None if there is none for now. If none is under way either, the campaign ends."""
         raise NotImplementedError
 
     def wants_run(self, case: Any, result: CaseResult[Any]) -> bool:
-        """With a `summary_folder`: whether to keep a run that its case found worth keeping. `add` follows at once."""
+        """With a `summary_directory`: whether to keep a run that its case found worth keeping. `add` follows at once."""
         return True
 
     def add(self, case: Any, result: CaseResult[Any]) -> None:
@@ -106,8 +106,8 @@ class Campaign:
         outcomes = f": {total.format_outcomes()}" if total.runs else ""
         return f"{total.runs}{size} runs are done{outcomes}"
 
-    def conclude(self, folder: Run, result: CampaignResult) -> Sequence[Record]:
-        """With a `summary_folder`: write the campaign's own files, and return its records. Also after Ctrl-C."""
+    def conclude(self, directory: Run, result: CampaignResult) -> Sequence[Record]:
+        """With a `summary_directory`: write the campaign's own files, and return its records. Also after Ctrl-C."""
         return ()
 
 
@@ -116,11 +116,11 @@ def identify(*parts: object) -> str:
     return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()[:12]
 
 
-def announce(campaign: Campaign, store: Path, folder: Run | None = None) -> manifests.Manifest:
+def announce(campaign: Campaign, store: Path, directory: Run | None = None) -> manifests.Manifest:
     """Write the manifest of a campaign, so that a summary notices if it never ends. `run_campaign` calls this.
 
     Args:
-        folder: The campaign's own directory, once it has one.
+        directory: The campaign's own directory, once it has one.
 
     Raises:
         StoreError: The manifest cannot be written.
@@ -133,12 +133,12 @@ def announce(campaign: Campaign, store: Path, folder: Run | None = None) -> mani
         count=campaign.shard.count,
         night=campaign.night,
         planned=campaign.planned,
-        folder="" if folder is None else folder.name_in_store,
+        directory="" if directory is None else directory.name_in_store,
         provisional_codes=campaign.provisional_codes,
     )
     if campaign.leaves_manifest:
-        campaign.manifest_folder = campaign.manifest_folder or create_folder(store, manifests.FAMILY)
-        manifests.write_manifest(campaign.manifest_folder, manifest)
+        campaign.manifest_directory = campaign.manifest_directory or create_directory(store, manifests.FAMILY)
+        manifests.write_manifest(campaign.manifest_directory, manifest)
     return manifest
 
 
@@ -150,38 +150,38 @@ def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignR
     Raises:
         StoreError: The campaign's own files cannot be written.
     """
-    folder = create_folder(store, campaign.summary_folder) if campaign.summary_folder else None
+    directory = create_directory(store, campaign.summary_directory) if campaign.summary_directory else None
     try:
-        manifest = announce(campaign, store, folder)
+        manifest = announce(campaign, store, directory)
     except StoreError as error:
-        return CampaignResult(folder=folder, error=error)
-    manifest_folder = campaign.manifest_folder
+        return CampaignResult(directory=directory, error=error)
+    manifest_directory = campaign.manifest_directory
     if campaign.size == 0:
         sys.stderr.write(f"The shard {campaign.shard} has nothing to run: there are more shards than cases.\n")
-    runs_folder = store if folder is None else folder.path / "runs"
-    runner = _Runner(campaign, workers, runs_folder)
+    runs_directory = store if directory is None else directory.path / "runs"
+    runner = _Runner(campaign, workers, runs_directory)
     result = runner.result
-    result.folder = folder
-    result.manifest = manifest_folder
+    result.directory = directory
+    result.manifest = manifest_directory
     with runner.catch_interrupts():
         runner.run()
-        if folder is not None:
-            _index_summary(campaign, folder, result)
-        if manifest_folder is not None:
-            manifests.write_manifest(manifest_folder, _complete_manifest(manifest, campaign, result))
+        if directory is not None:
+            _index_summary(campaign, directory, result)
+        if manifest_directory is not None:
+            manifests.write_manifest(manifest_directory, _complete_manifest(manifest, campaign, result))
     if result.total.runs and not campaign.night:  # a night's summary writes this page, with its own marks
         overview.refresh(store, after_batch=True)
     return result
 
 
-def _index_summary(campaign: Campaign, folder: Run, result: CampaignResult) -> None:
+def _index_summary(campaign: Campaign, directory: Run, result: CampaignResult) -> None:
     """Let the campaign write its own files, and add its records to the index unless it made no run."""
-    records = campaign.conclude(folder, result)
+    records = campaign.conclude(directory, result)
     if not result.total.runs:
         return
-    if not add_to_index(folder, records):
+    if not add_to_index(directory, records):
         result.unindexed += len(records)
-    result.made.append(folder.name_in_store)
+    result.made.append(directory.name_in_store)
 
 
 def _complete_manifest(manifest: manifests.Manifest, campaign: Campaign, result: CampaignResult) -> manifests.Manifest:
@@ -350,7 +350,7 @@ class _Runner:
             sys.stderr.write(f"The run of {case.name} with seed {case.plan.seed} printed:\n{result.printed.rstrip()}\n")
         if not self._workers.shares_store:
             result = replace(result, run=None)  # a path from another machine means nothing here
-        if result.is_worth_keeping and case.is_always_kept and not self._campaign.summary_folder:
+        if result.is_worth_keeping and case.is_always_kept and not self._campaign.summary_directory:
             run = store_run(self._store, case, result)
             record, is_indexed = index_run(run, case, self._campaign.night)
             if not is_indexed:
@@ -371,7 +371,7 @@ class _Runner:
 
     def _deliver(self, case: Case[Any], result: CaseResult[Any]) -> None:
         self._status.clear()
-        if self._campaign.summary_folder and result.is_worth_keeping and self._campaign.wants_run(case, result):
+        if self._campaign.summary_directory and result.is_worth_keeping and self._campaign.wants_run(case, result):
             result = replace(result, run=store_run(self._store, case, result))
         self.result.total.add(result)
         self._campaign.add(case, replace(result, files={}))

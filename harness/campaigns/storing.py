@@ -4,7 +4,7 @@
 |---|---|
 | on real nodes, always kept, and made on this machine | from its first moment, so that it outlives a killed harness |
 | any other with a record of its own in the index | when its result arrives |
-| of a campaign with a `summary_folder` | when the campaign gets its result, if it wants the run |
+| of a campaign with a `summary_directory` | when the campaign gets its result, if it wants the run |
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ from splitbrain.base.child_process import ChildProcess
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
 from splitbrain.harness.campaigns.worker import HardLimit
-from splitbrain.harness.runs.execute import scratch_folder
+from splitbrain.harness.runs.execute import scratch_directory
 from splitbrain.interfaces.environment_kind import CleanupRequest, environment_traits
 from splitbrain.plan import Plan
 from splitbrain.randomness import set_order
@@ -48,7 +48,7 @@ def make_case(case: Case[Any], store: Path, *, pool_id: str, shares_store: bool)
     Args:
         store: Where the client keeps runs.
         pool_id: Names the workers of one command, for `dismiss`.
-        shares_store: Whether `store` is a folder of this machine.
+        shares_store: Whether `store` is a directory of this machine.
     """
     with _find_pool(pool_id).working() as pool:
         if pool.is_dismissed:
@@ -59,7 +59,7 @@ def make_case(case: Case[Any], store: Path, *, pool_id: str, shares_store: bool)
             return replace(pool.make(case, run), run=run)
         # Keep only the short runs of searches and tables in memory: a user's plan may record gigabytes.
         in_memory = case.is_simulated and not case.is_always_kept
-        with scratch_folder(in_memory=in_memory) as scratch:
+        with scratch_directory(in_memory=in_memory) as scratch:
             path = create_run(scratch, case.plan).path
             run = Run(path, destination=store / path.relative_to(scratch))
             result = pool.make(case, run)
@@ -77,14 +77,14 @@ def dismiss(pool_id: str) -> None:
     _find_pool(pool_id).dismiss()
 
 
-def _read_files(folder: Path) -> dict[str, bytes]:
-    """Read the regular files below a folder. Links are not followed."""
+def _read_files(directory: Path) -> dict[str, bytes]:
+    """Read the regular files below a directory. Links are not followed."""
     files = {}
-    for parent, _, names in os.walk(folder):
+    for parent, _, names in os.walk(directory):
         for name in names:
             path = Path(parent, name)
             if path.is_file() and not path.is_symlink():
-                files[str(path.relative_to(folder))] = path.read_bytes()
+                files[str(path.relative_to(directory))] = path.read_bytes()
     return files
 
 

@@ -84,7 +84,7 @@ class CampaignResult:
 
     Attributes:
         total: All runs.
-        folder: Its own directory in the store, if it has one.
+        directory: Its own directory in the store, if it has one.
         workers: The most cases that could run at once.
         manifest: The directory of its manifest.
         made: The directories that should have a record, relative to the store.
@@ -94,7 +94,7 @@ class CampaignResult:
     """
 
     total: RunTally = field(default_factory=RunTally)
-    folder: Run | None = None
+    directory: Run | None = None
     workers: int = 0
     manifest: Run | None = None
     made: list[str] = field(default_factory=list)

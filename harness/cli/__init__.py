@@ -35,7 +35,7 @@ GROUPS: Final = {
     },
     "set up": {
         "demo": "see a valid run and a violation, or published anomalies",
-        "init": "write a short plan for this folder, such as for its Compose file",
+        "init": "write a short plan for this directory, such as for its Compose file",
         "list": "list systems, workloads, faults, checkers, models or environments",
         "doctor": "show which environments and faults work on this machine",
         "cleanup": "remove what a killed run left behind",

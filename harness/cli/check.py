@@ -252,12 +252,12 @@ def _check(options: CheckOptions, progress: Progress) -> CheckResult:
 
 
 def _find_path(path: Path) -> Path:
-    """Take `-` for standard input, and a folder of runs for its latest."""
+    """Take `-` for standard input, and a directory of runs for its latest."""
     if str(path) == "-":
         return Path("/dev/stdin")
     latest = follow_latest(path)
     if latest != path:
-        sys.stderr.write(f"This is a folder of runs, so its latest is taken: {escape_line(str(latest))}\n")
+        sys.stderr.write(f"This is a directory of runs, so its latest is taken: {escape_line(str(latest))}\n")
     return latest
 
 

@@ -35,7 +35,7 @@ def check_file(file: Path) -> CheckResult:
 
 
 def write_temporary_page(file: Path, checked: CheckResult) -> Path:
-    """Write the page of a history file into a new temporary folder, which stays for the browser."""
+    """Write the page of a history file into a new temporary directory, which stays for the browser."""
     page = make_directory() / f"{file.stem}.html"
     checked.write_page(page, CheckOptions(file))
     return page

@@ -56,13 +56,13 @@ def validate_page(page: Path, history: Path) -> None:
     """Validate the path of the page before any time is spent on the history.
 
     Raises:
-        UsageError: The page would replace the history, or its folder does not exist.
+        UsageError: The page would replace the history, or its directory does not exist.
     """
     reject_planted_link(page)
     if page.exists() and history.exists() and page.samefile(history):
         raise UsageError(f"{page} is the history itself, which the page would replace: use another name.")
     if not page.parent.is_dir():
-        raise UsageError(f"{page}: the page cannot be written, since there is no folder {page.parent}.")
+        raise UsageError(f"{page}: the page cannot be written, since there is no directory {page.parent}.")
 
 
 def with_counterexample(history: History, result: Result, budget: Budget, progress: Progress) -> CheckResult:

@@ -28,7 +28,7 @@ def build_parser() -> Parser:
     parser = Parser(
         prog="splitbrain cleanup",
         description="Undo what killed or failed runs left behind: heal their faults, and remove their test data,"
-        " containers, networks, disks, namespaces and folders.",
+        " containers, networks, disks, namespaces and directories.",
     )
     parser.add_argument(
         "--on",

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from splitbrain.archive.store import reject_planted_link
 from splitbrain.base.errors import HistoryError, StoreError, UsageError
 from splitbrain.history.fields import Names, parse_names
-from splitbrain.history.reader import find_run_folder, read_history
+from splitbrain.history.reader import find_run_directory, read_history
 from splitbrain.history.writer import write_edn, write_jsonl
 
 if TYPE_CHECKING:
@@ -58,18 +58,18 @@ def convert(source: Path, target: Path, names: Sequence[str] = ()) -> int:
 
 
 def _read(source: Path, names: Names) -> History:
-    """Read a history. For a run folder of Jepsen, the test's settings go into the header."""
-    from splitbrain.harness.judging.foreign_runs import apply_folder
-    from splitbrain.history.foreign import read_folder
+    """Read a history. For a run directory of Jepsen, the test's settings go into the header."""
+    from splitbrain.harness.judging.foreign_runs import apply_directory
+    from splitbrain.history.foreign import read_directory
 
-    path = find_run_folder(source)
+    path = find_run_directory(source)
     if path is None:
         return read_history(source, names=names)
-    folder = read_folder(path)
-    histories = apply_folder(read_history(source, preferred=folder.models, names=names), folder, path)
+    directory = read_directory(path)
+    histories = apply_directory(read_history(source, preferred=directory.models, names=names), directory, path)
     if len(histories) > 1:
         raise UsageError(
-            f"{path} asks for several isolation levels, and a file has only one: copy the history out of the folder,"
+            f"{path} asks for several isolation levels, and a file has only one: copy the history out of the directory,"
             " convert that, and check it with each --check."
         )
     return histories[0]

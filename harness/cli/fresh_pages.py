@@ -74,9 +74,9 @@ def write_store(store: Path, known: Path | None, target: Path) -> Path:
 def _write_linked(source: Path, name: str, target: Path) -> str:
     """Render the run or hunt `source/name` into `target/name`. Returns the report's file name; "" if it is damaged."""
     try:
-        folder = Run(source).file(name)
-        hunt = read_hunt(folder)
-        page = write_hunt(hunt, target / name) if hunt else write_run(open_run(folder), target / name)
+        directory = Run(source).file(name)
+        hunt = read_hunt(directory)
+        page = write_hunt(hunt, target / name) if hunt else write_run(open_run(directory), target / name)
     except UsageError as error:
         warn(f"A report is left out. {error}")
         return ""

@@ -167,7 +167,7 @@ def _print_counterexample(run: Run) -> None:
 
 def _reduce_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespace) -> None:
     """Repeat and reduce the first rounds with findings, and add what that showed to the hunt's report."""
-    assert result.folder is not None
+    assert result.directory is not None
     findings = list(hunt.report.findings)
     status = StatusLine()
     usual_jobs = hunt.choose_jobs(args.executor)
@@ -182,7 +182,7 @@ def _reduce_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespac
             reduced = reduce_finding(
                 Run(Path(first.run)),
                 hunt.plans[number],
-                result.folder.path / "runs",
+                result.directory.path / "runs",
                 jobs=jobs,
                 executor=args.executor,
                 base_image=hunt.swarm.test.base_image,
@@ -212,4 +212,4 @@ def _reduce_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespac
             result.is_interrupted = True
             break
     hunt.report = msgspec.structs.replace(hunt.report, findings=tuple(findings))
-    write_report(result.folder, hunt.report)
+    write_report(result.directory, hunt.report)

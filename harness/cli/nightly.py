@@ -116,10 +116,10 @@ def main(argv: Sequence[str]) -> int:
     if not any(result.total.runs for result in results) or last.error is not None:
         return last.finish()
 
-    made = [folder for result in results for folder in result.made]
-    manifests = [part.campaign.manifest_folder.name_in_store for part in parts if part.campaign.manifest_folder]
+    made = [directory for result in results for directory in result.made]
+    manifests = [part.campaign.manifest_directory.name_in_store for part in parts if part.campaign.manifest_directory]
     gaps = find_gaps(NightEvidence([read_job(args.store, [*manifests, *made])], is_one_shard=True))
-    kept = [Run(args.store / folder) for folder in made]
+    kept = [Run(args.store / directory) for directory in made]
     return last.finish(summary.finish_night(runs.night, kept, gaps, args))
 
 
@@ -170,11 +170,13 @@ def _run_parts(parts: Sequence[_NightPart], args: argparse.Namespace) -> list[Ca
     return results
 
 
-def parse_configurations(night: NightFile, folder: Path, words: Sequence[str], seed: int) -> list[WrittenConfiguration]:
+def parse_configurations(
+    night: NightFile, directory: Path, words: Sequence[str], seed: int
+) -> list[WrittenConfiguration]:
     """Return each configuration under each set of faults, with the options of the command line.
 
     Args:
-        folder: Where the night's file is. The paths of plan files and of a system's file are relative to it.
+        directory: Where the night's file is. The paths of plan files and of a system's file are relative to it.
         words: Further options of `splitbrain run`, for all configurations.
         seed: The first seed, unless a configuration or `words` sets one.
 
@@ -182,10 +184,10 @@ def parse_configurations(night: NightFile, folder: Path, words: Sequence[str], s
         PlanError, UsageError: A field or an option is wrong.
     """
     configurations = []
-    for written in list_configurations(night, seed, lambda name: plan_arguments.read_plan_file(folder / name)):
+    for written in list_configurations(night, seed, lambda name: plan_arguments.read_plan_file(directory / name)):
         fields = written.fields
         if system_files.is_file(fields.get("system", "")):
-            fields["system"] = allow_system_file(folder / fields["system"])
+            fields["system"] = allow_system_file(directory / fields["system"])
         args, completed = plan_arguments.parse_fields(words, fields)
         for name in _ONLY_FOR_RUN:
             if getattr(args, name):

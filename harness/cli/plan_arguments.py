@@ -124,19 +124,19 @@ def _collect_typed_fields(args: argparse.Namespace) -> dict[str, Any]:
 def _read_subject(subject: Subject, base: Fields) -> dict[str, Any]:
     """The fields that are set before the options: by the caller, the plan file, and the system's name."""
     fields = dict(base)
-    folder = Path()
+    directory = Path()
     is_stored = False
     if subject.plan is not None:
         from_file = read_fields(subject.plan)
         fields = merge_fields(fields, from_file)
         if "system" in from_file:
-            folder = subject.plan.parent
-            is_stored = subject.plan.suffix == ".json" and (folder / "plan.json").exists()
+            directory = subject.plan.parent
+            is_stored = subject.plan.suffix == ".json" and (directory / "plan.json").exists()
     if subject.system is not None:
         fields["system"] = subject.system
     elif system_files.is_file(fields.get("system", "")) and not is_stored:
         # The user's own plan may name a file beside it. A stored run may be someone else's, so it allows nothing.
-        fields["system"] = allow_system_file(folder / fields["system"])
+        fields["system"] = allow_system_file(directory / fields["system"])
     return fields
 
 

@@ -108,8 +108,8 @@ def _require_one_workload(test: Test) -> None:
 
 def _require_writable(store: Path) -> None:
     """Refuse a store that cannot be created, without creating it."""
-    # Try the store itself, or else the nearest folder above it that exists.
-    existing = next(folder for folder in (store, *store.absolute().parents) if os.path.lexists(folder))
+    # Try the store itself, or else the nearest directory above it that exists.
+    existing = next(directory for directory in (store, *store.absolute().parents) if os.path.lexists(directory))
     try:
         tempfile.TemporaryFile(dir=existing).close()
     except OSError as error:
@@ -152,15 +152,15 @@ def _run_and_keep(test: Test, store: Path, *, quiet: bool) -> KeptRun:
     from splitbrain.harness.publishing.terminal import observe_in_terminal
     from splitbrain.harness.runs.execute import execute
 
-    folder = begin_run(test, store)
-    with observe_in_terminal(test, folder, quiet=quiet) as observers:
+    directory = begin_run(test, store)
+    with observe_in_terminal(test, directory, quiet=quiet) as observers:
 
         def begin_phase(name: str) -> None:
             for observer in observers:
                 observer.on_phase(name)
 
         try:
-            finished = execute(test, folder, observers, record="messages")
+            finished = execute(test, directory, observers, record="messages")
         except RunInterrupted as interruption:
             finished = interruption.finished
         if finished.result.outcome == "violation":

@@ -101,13 +101,13 @@ def _is_plan_of_real_run(path: Path) -> bool:
     return not environment_traits(open_run(path.parent).plan().on).is_simulated
 
 
-def _open_trusted(folder: Path) -> Run:
+def _open_trusted(directory: Path) -> Run:
     """Open a run whose plan the user has not named, and so may not have read."""
-    run = open_run(folder)
+    run = open_run(directory)
     if not trust.is_trusted(run.plan()):
-        plan_file = shlex.quote(str(folder / "plan.json"))
+        plan_file = shlex.quote(str(directory / "plan.json"))
         raise UsageError(
-            f"Shrinking {folder} would start commands, servers or faults that you have never run in this directory."
+            f"Shrinking {directory} would start commands, servers or faults that you have never run in this directory."
             f" Read its plan. If you trust it, name the file: `splitbrain shrink {plan_file}`."
         )
     return run

@@ -40,12 +40,12 @@ def read_hunt(path: Path) -> HuntReport | None:
     """
     if not (path / REPORT).is_file():
         return None
-    folder = Run(path)
-    report = folder.decode(REPORT, HuntReport)
+    directory = Run(path)
+    report = directory.decode(REPORT, HuntReport)
 
     def locate(run: str) -> str:
         """Stored paths are untrusted, and the store may have been moved."""
-        return run and str(folder.file(f"runs/{Path(run).parent.name}/{Path(run).name}"))
+        return run and str(directory.file(f"runs/{Path(run).parent.name}/{Path(run).name}"))
 
     findings = []
     for finding in report.findings:

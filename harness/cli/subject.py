@@ -127,7 +127,7 @@ def _refuse_word(word: str) -> NoReturn:
         raise UsageError(f"{word} is a run directory: `splitbrain run {path / 'plan.json'}` runs its plan again.")
     if os.path.isdir(word):  # noqa: PTH112 - as above
         example = min(path.glob("*.py"), default=path / "FILE")
-        raise UsageError(f"{word} is a folder: name a file in it, such as {example}.")
+        raise UsageError(f"{word} is a directory: name a file in it, such as {example}.")
     if os.access(word, os.X_OK):
         raise UsageError(
             f"{word} is a program: test it with --server CMD and --client CMD (docs/how-to/test-your-system.md)."

@@ -1,4 +1,4 @@
-"""Puts files where a node needs them: into a tar for build contexts, containers and machines, or into a folder."""
+"""Puts files where a node needs them: into a tar for build contexts, containers and machines, or into a directory."""
 
 import io
 import stat
@@ -27,15 +27,15 @@ def pack_files(files: Mapping[str, str | bytes | Path], prefix: str = "") -> byt
     return buffer.getvalue()
 
 
-def write_files(files: Mapping[str, str | bytes | Path], folder: Path) -> None:
-    """Write files below a folder, with the permissions that `pack_files` gives them."""
+def write_files(files: Mapping[str, str | bytes | Path], directory: Path) -> None:
+    """Write files below a directory, with the permissions that `pack_files` gives them."""
     for name, content in files.items():
         data, mode = _read(content)
         relative = Path(validate_path(name))
         for parent in reversed(relative.parents[:-1]):  # for "a/b/c": "a", then "a/b"
-            (folder / parent).mkdir(exist_ok=True)
-            (folder / parent).chmod(0o755)
-        path = folder / relative
+            (directory / parent).mkdir(exist_ok=True)
+            (directory / parent).chmod(0o755)
+        path = directory / relative
         path.unlink(missing_ok=True)  # a running executable cannot be overwritten
         path.write_bytes(data)
         path.chmod(mode)

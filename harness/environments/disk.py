@@ -1,13 +1,13 @@
-"""A node's real disk: the files below one folder, with real fsync calls.
+"""A node's real disk: the files below one directory, with real fsync calls.
 
 The real twin of the simulated disk. It runs inside the containers too, so it needs nothing but the standard library.
-A name becomes durable only when its folder is synced, which is why `sync` syncs both.
+A name becomes durable only when its directory is synced, which is why `sync` syncs both.
 
     disk = RealDisk(Path("/var/lib/node"))
     disk.append("log-1", b"...")
     disk.sync("log-1")
 
-Limits: one process at a time; symbolic links below the folder are followed without any check.
+Limits: one process at a time; symbolic links below the directory are followed without any check.
 """
 
 from __future__ import annotations
@@ -52,19 +52,19 @@ class RealDisk:
 
     def rename(self, old: str, new: str) -> None:
         source = self._resolve(old)
-        source.lstat()  # fail before creating the target's folder
+        source.lstat()  # fail before creating the target's directory
         source.replace(self._prepare(new))
 
     def remove(self, path: str) -> None:
         self._resolve(path).unlink()
 
     def sync(self, path: str) -> None:
-        """fsync the file and all its parent folders up to the root."""
+        """fsync the file and all its parent directories up to the root."""
         target = self._resolve(path)
         _sync(target, os.O_RDWR)
-        for folder in target.parents:
-            _sync(folder, os.O_RDONLY)
-            if folder == self._root:
+        for directory in target.parents:
+            _sync(directory, os.O_RDONLY)
+            if directory == self._root:
                 return
 
     def list(self) -> list[str]:
@@ -74,7 +74,7 @@ class RealDisk:
         return self._root / validate_path(path)
 
     def _prepare(self, path: str) -> Path:
-        """Resolve a path, and create its parent folders."""
+        """Resolve a path, and create its parent directories."""
         target = self._resolve(path)
         target.parent.mkdir(parents=True, exist_ok=True)
         return target

@@ -11,8 +11,8 @@ from splitbrain.interfaces.system import System
 
 
 def expand_search_path(system: System) -> list[str]:
-    """The folders to search before PATH, with the system's version filled in."""
-    return [folder.replace("{version}", system.version) for folder in system.search_path]
+    """The directories to search before PATH, with the system's version filled in."""
+    return [directory.replace("{version}", system.version) for directory in system.search_path]
 
 
 def build_command(system: System, node: SupervisedNode, start: Start, words: Sequence[str]) -> ServerCommand:
@@ -21,7 +21,7 @@ def build_command(system: System, node: SupervisedNode, start: Start, words: Seq
         words=list(words),
         environment=dict(start.environment),
         user=start.user,
-        folder=start.working_directory or node.files,
+        directory=start.working_directory or node.files,
         search_path=expand_search_path(system),
         stop_signal=start.stop_signal,
         may_detach=words == start.command,

@@ -11,7 +11,7 @@
     python3 server.py run SECONDS       run a command to its end, for at most that long
     python3 server.py attend PID        run a command to its end, or until the parent process PID ends (0: any)
     python3 server.py missing           print the first executable that is not installed
-    python3 server.py own FOLDER USER   give a folder to a user
+    python3 server.py own DIRECTORY USER   give a directory to a user
     python3 server.py ask ID SIGNAL     in the background, ask the server in a container to exit
 
 `start`, `run` and `attend` read a `ServerCommand` as JSON from stdin, and `missing` the arguments of `find_missing`.
@@ -46,8 +46,8 @@ from functools import partial
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-RUN_FOLDER = Path("/run/splitbrain/programs")
-LOG_FOLDER = Path("/var/log/splitbrain")
+RUN_DIRECTORY = Path("/run/splitbrain/programs")
+LOG_DIRECTORY = Path("/var/log/splitbrain")
 PROC = Path("/proc")
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
@@ -70,7 +70,7 @@ CANNOT_START = 127
 KEEPER_KILLED = -1
 """Stands for the exit status of a program whose keeper was killed."""
 SYSTEM_PATH = ("/usr/local/sbin", "/usr/sbin", "/sbin")
-"""Where distributions keep servers. A user's PATH often lacks these folders."""
+"""Where distributions keep servers. A user's PATH often lacks these directories."""
 SIGNALS = {"kill": signal.SIGKILL, "pause": signal.SIGSTOP, "resume": signal.SIGCONT}
 STOPPED_STATES = "Tt"
 ENDED_STATES = "ZXx"
@@ -108,8 +108,8 @@ class ServerCommand(NamedTuple):
         words: The command line.
         environment: Variables to add to the keeper's own.
         user: A name, "uid" or "uid:gid"; "" for the keeper's own user.
-        folder: The working directory.
-        search_path: Folders to search before PATH; they may be globs.
+        directory: The working directory.
+        search_path: Directories to search before PATH; they may be globs.
         stop_signal: The name of the signal that asks it to shut down.
         boot_id: What it reads as the id of the machine's boot, which needs root; "" for the kernel's own.
         may_detach: Whether it is a server, which may go on in the background after its first process has ended.
@@ -118,7 +118,7 @@ class ServerCommand(NamedTuple):
     words: Sequence[str]
     environment: dict[str, str]
     user: str
-    folder: str
+    directory: str
     search_path: Sequence[str]
     stop_signal: str = "SIGTERM"
     boot_id: str = ""
@@ -132,11 +132,11 @@ class ServerCommand(NamedTuple):
 
 
 def extend_path(path: str, search_path: Sequence[str]) -> str:
-    """Put the folders of `search_path` before a PATH. If a glob matches several, the newest version comes first."""
-    folders = []
+    """Put the directories of `search_path` before a PATH. If a glob matches several, the newest version comes first."""
+    directories = []
     for pattern in search_path:
-        folders += sorted(glob.glob(pattern), key=_extract_numbers, reverse=True)  # noqa: PTH207 (the pattern is absolute)
-    return os.pathsep.join([*folders, path, *SYSTEM_PATH])
+        directories += sorted(glob.glob(pattern), key=_extract_numbers, reverse=True)  # noqa: PTH207 (the pattern is absolute)
+    return os.pathsep.join([*directories, path, *SYSTEM_PATH])
 
 
 def _extract_numbers(text: str) -> list[int]:
@@ -220,10 +220,10 @@ def set_boot_id(boot_id: str) -> None:
         raise OSError(ctypes.get_errno(), "the boot id cannot be changed")
 
 
-def give_folder(folder: str, user: str) -> None:
-    """Make a folder belong to the user that `switch_user` changes to."""
+def give_directory(directory: str, user: str) -> None:
+    """Make a directory belong to the user that `switch_user` changes to."""
     if user and has_other_users():
-        os.chown(folder, *find_user(user))
+        os.chown(directory, *find_user(user))
 
 
 # ── processes ────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -412,7 +412,7 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
             stdin=subprocess.DEVNULL,
             stderr=subprocess.STDOUT,
             env=environment,
-            cwd=command.folder,
+            cwd=command.directory,
             start_new_session=True,
             preexec_fn=partial(switch_user, command.user),
         )
@@ -479,7 +479,7 @@ def keep_with_timeout(seconds: float, command: ServerCommand) -> int:
     try:
         return keep(command, partial(write_pid_file, name))
     finally:
-        (RUN_FOLDER / f"{name}.pid").unlink(missing_ok=True)
+        (RUN_DIRECTORY / f"{name}.pid").unlink(missing_ok=True)
 
 
 def read_tail(log: Path) -> str:
@@ -606,8 +606,8 @@ def run_in_background(work: Callable[[], object]) -> None:
 
 def start(name: str, command: ServerCommand) -> None:
     """Start a keeper in the background. Returns when the program runs, or has ended already."""
-    pid_file = RUN_FOLDER / f"{name}.pid"
-    exit_file = RUN_FOLDER / f"{name}.exit"
+    pid_file = RUN_DIRECTORY / f"{name}.pid"
+    exit_file = RUN_DIRECTORY / f"{name}.exit"
     wait_for_keeper(name)
     pid_file.unlink(missing_ok=True)
     exit_file.unlink(missing_ok=True)
@@ -615,7 +615,7 @@ def start(name: str, command: ServerCommand) -> None:
     if keeper == 0:
         try:
             os.setsid()
-            with Path(os.devnull).open("rb") as nothing, (LOG_FOLDER / f"{name}.log").open("ab") as log:
+            with Path(os.devnull).open("rb") as nothing, (LOG_DIRECTORY / f"{name}.log").open("ab") as log:
                 os.dup2(nothing.fileno(), 0)
                 os.dup2(log.fileno(), 1)
                 os.dup2(log.fileno(), 2)
@@ -641,9 +641,9 @@ def wait_for_keeper(name: str) -> None:
 def format_exit(name: str) -> str:
     """The exit status of a program that has ended, and the end of its log on the following lines."""
     wait_for_keeper(name)
-    exit_file = RUN_FOLDER / f"{name}.exit"
+    exit_file = RUN_DIRECTORY / f"{name}.exit"
     recorded = exit_file.read_text() if exit_file.exists() else ""
-    log = LOG_FOLDER / f"{name}.log"
+    log = LOG_DIRECTORY / f"{name}.log"
     if not recorded:
         kill_orphans(log)
     return f"{recorded or KEEPER_KILLED}\n{read_tail(log)}"
@@ -653,15 +653,15 @@ def write_pid_file(name: str) -> None:
     """Atomically record the keeper's pid and start time."""
     status = read_stat(os.getpid())
     assert status is not None
-    temporary = RUN_FOLDER / f"{name}.new"
+    temporary = RUN_DIRECTORY / f"{name}.new"
     temporary.write_text(f"{os.getpid()} {status.started}\n")
-    temporary.replace(RUN_FOLDER / f"{name}.pid")
+    temporary.replace(RUN_DIRECTORY / f"{name}.pid")
 
 
 def read_pid_file(name: str) -> int:
     """The pid of a program's running keeper; 0 if there is none."""
     try:
-        pid, started = (RUN_FOLDER / f"{name}.pid").read_text().split()
+        pid, started = (RUN_DIRECTORY / f"{name}.pid").read_text().split()
     except (OSError, ValueError):
         return 0
     status = read_stat(pid)
@@ -703,13 +703,13 @@ def main(verb: str, arguments: Sequence[str]) -> int:
         container, signal_name = arguments
         run_in_background(partial(ask_container_to_exit, container, signal.Signals[signal_name]))
     elif verb == "own":
-        give_folder(*arguments)
+        give_directory(*arguments)
     elif verb == "note":
         name, line = arguments
-        with (LOG_FOLDER / f"{name}.log").open("a") as log:
+        with (LOG_DIRECTORY / f"{name}.log").open("a") as log:
             log.write(f"{line}\n")
     else:
-        names = arguments or [file.stem for file in RUN_FOLDER.glob("*.pid")]
+        names = arguments or [file.stem for file in RUN_DIRECTORY.glob("*.pid")]
         for name in names:
             control(verb, name)
     return 0

@@ -114,7 +114,8 @@ class SupervisedNode(ABC):
         first_launch_ns: The wall clock when a program was first started; 0 before that.
         exits: Every exit that the harness had not asked for, and every crash during a stop.
         slow_stops: Every stop that took too long, and ended with a kill.
-        host_folders: The folders of this machine that hold the node's data, disk and logs, as far as they are known.
+        host_directories: The directories of this machine that hold the node's data, disk and logs, as far as they are
+            known.
         clock_environment: Variables that give the programs a clock that can be shifted (`faketime_clocks.py`).
         boot_id: What its programs read as the boot id since a power failure; "" for the kernel's own.
         watch_s: How often to poll for programs that have exited, in seconds.
@@ -144,7 +145,7 @@ class SupervisedNode(ABC):
         self.programs = {program: SupervisedProgram(program) for program in system.programs}
         self.exits: list[ServerExit] = []
         self.slow_stops: list[Overrun] = []
-        self.host_folders: Sequence[Path] = ()
+        self.host_directories: Sequence[Path] = ()
         self.clock_environment: Mapping[str, str] = {}
         self.boot_id = ""
         self._full_disk = ""
@@ -250,11 +251,11 @@ class SupervisedNode(ABC):
 
     def find_full_disk(self) -> str:
         """Return an error message if the node's disk on this machine is full, or was at an earlier call; else ""."""
-        for folder in self.host_folders:
+        for directory in self.host_directories:
             with suppress(OSError):
-                usage = shutil.disk_usage(folder)
+                usage = shutil.disk_usage(directory)
                 if usage.total and usage.free < FREE_BYTES_MIN:
-                    self._full_disk = f"This machine's disk is full, so servers cannot write: make room in {folder}."
+                    self._full_disk = f"This machine's disk is full, so servers cannot write: make room in {directory}."
         return self._full_disk
 
     def select(self, program: str) -> list[SupervisedProgram]:
@@ -277,15 +278,15 @@ class SupervisedNode(ABC):
 
     @abstractmethod
     async def _find_data(self) -> bool:
-        """Whether the data folder holds anything."""
+        """Whether the data directory holds anything."""
 
     @abstractmethod
     async def _wipe(self) -> None:
-        """Empty the data folder."""
+        """Empty the data directory."""
 
     @abstractmethod
     async def _prepare(self, files: Files, starts: Sequence[Start]) -> None:
-        """Provide the files, and give the data folder to the user of the first of the node's `starts`.
+        """Provide the files, and give the data directory to the user of the first of the node's `starts`.
 
         Raises:
             SetupError: A command of the `starts` is not installed.

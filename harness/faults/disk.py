@@ -36,7 +36,7 @@ DAMAGES: Final = {"truncate": 4096, "bitflip": 8}
 ERRORS: Final = ("EIO", "ENOSPC")
 TRACED: Final = ("error", "lying-fsync")
 NEEDS: Final = frozenset({"processes", "disks", "breakages"})
-UNUSED: Final = "no server uses a file in its data folder"
+UNUSED: Final = "no server uses a file in its data directory"
 
 
 async def is_unused(disks: Disks, nodes: Nodes) -> bool:
@@ -123,7 +123,9 @@ class Corruption:
         pattern = "*"  # a simulated disk holds only what its server wrote
         if isinstance(self._disks, FindsUsedFiles):
             if not used_files:
-                raise InfrastructureError(f"{node}: its server uses no file in its data folder, so none was damaged.")
+                raise InfrastructureError(
+                    f"{node}: its server uses no file in its data directory, so none was damaged."
+                )
             pattern = glob.escape(self._random.choice(used_files))
         kind = self._random.choice(tuple(DAMAGES))
         amount = int(draw_log_uniform(self._random, (1, DAMAGES[kind])))
@@ -161,7 +163,7 @@ DISK_FULL: Final = _disk_fault(
     "full",
     damage="until restarted",
     real_event="Something else fills the disk.",
-    differs="Only the data folder is affected, not the logs or /tmp.",
+    differs="Only the data directory is affected, not the logs or /tmp.",
 )
 DISK_READ_ONLY: Final = _disk_fault(
     "make disks refuse writes",

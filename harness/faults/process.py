@@ -304,9 +304,9 @@ POWER: Final = FaultKind(
         " it has lost any part."
     ),
     differs=(
-        "Only the data folder loses anything; /tmp stays, and on local also /dev/shm. The uptime and"
+        "Only the data directory loses anything; /tmp stays, and on local also /dev/shm. The uptime and"
         " monotonic clocks go on. On real nodes the kernel still closes the server's connections, so peers"
         " notice at once. There the failure waits up to 0.3 s for a sync to interrupt, a sector is never garbled,"
-        " and a folder loses only its latest changes, of at most 5 s. ext4 alone would lose fewer names."
+        " and a directory loses only its latest changes, of at most 5 s. ext4 alone would lose fewer names."
     ),
 )

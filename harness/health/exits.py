@@ -36,7 +36,7 @@ from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 AFTER_UPGRADE: Final = "After the upgrade, "
 DAMAGES_MAX: Final = 2
-"""How many torn files or unsynced folders a sentence names."""
+"""How many torn files or unsynced directories a sentence names."""
 QUOTE_MAX: Final = 270
 """How many characters to quote from the end of a log. The terminal report would cut off the end of a longer quote."""
 

@@ -12,8 +12,8 @@ be one that crashes give, and the report must be among the last lines before the
 excused only on a node that a fault has damaged, and only if the report, or a line just before it, names such damage.
 Nothing excuses what a sanitizer or a race detector reports.
 
-Logs are not part of a history, so the checker gets the folder to which the run collected them, with one subfolder for
-each node. Without it, the answer is "unknown".
+Logs are not part of a history, so the checker gets the directory to which the run collected them, with one subdirectory
+for each node. Without it, the answer is "unknown".
 
 Limits: only the first LINE_BYTES_MAX of each line are read. Links are not followed, and compressed logs are not
 unpacked. The certificate names a file and a line, and the verifier only checks that this line matches.
@@ -108,10 +108,10 @@ class LogPattern:
     """Checks that no log line matches the crash pattern.
 
     Attributes:
-        folder: Has one subfolder for each node; None if no logs were collected.
+        directory: Has one subdirectory for each node; None if no logs were collected.
         pattern: A case-insensitive regular expression for lines that mean a crash.
         healthy: A regular expression for exceptions to `pattern`, or "".
-        skipped: The folders that hold data and are not searched, such as "n1/rollback".
+        skipped: The directories that hold data and are not searched, such as "n1/rollback".
         damaged: The nodes whose servers had a reason to crash, such as a failing disk.
         allowed_exits: By log, such as "n1/manager.log": the statuses of the allowed exits that its program made.
     """
@@ -124,7 +124,7 @@ class LogPattern:
         cost="O(bytes)",
         source="a regular expression over node logs",
     )
-    folder: Path | None = None
+    directory: Path | None = None
     pattern: str = PATTERN
     healthy: str = ""
     skipped: frozenset[str] = frozenset()
@@ -136,20 +136,20 @@ class LogPattern:
             matcher = _CrashMatcher(self.pattern, self.healthy)
         except re.error as error:
             return self._build_unknown(f"{error.pattern!r} is no regular expression: {error}")
-        if self.folder is None:
+        if self.directory is None:
             return self._build_unknown("no logs were given")
-        if not self.folder.is_dir():
-            return self._build_unknown(f"there are no node logs at {self.folder}")
+        if not self.directory.is_dir():
+            return self._build_unknown(f"there are no node logs at {self.directory}")
 
         anomalies: list[Anomaly] = []
         counts = {"files": 0, "lines": 0, "anomalies": 0}
         problem = ""
-        paths = [path for path in self.folder.rglob("*") if path.is_file() and not path.is_symlink()]
+        paths = [path for path in self.directory.rglob("*") if path.is_file() and not path.is_symlink()]
         for path in sorted(paths):
             if budget.spent():
                 problem = f"the time ran out after {counts['files']:,} files"
                 break
-            relative = path.relative_to(self.folder)
+            relative = path.relative_to(self.directory)
             if any(relative.is_relative_to(skipped) for skipped in self.skipped):
                 continue
             counts["files"] += 1
@@ -177,14 +177,14 @@ class LogPattern:
 
     def verify(self, _: History, verdict: Verdict) -> Checks:
         """Look up the lines that the anomalies name once more."""
-        return [partial(_check_line, self.folder or Path(), anomaly) for anomaly in verdict.anomalies]
+        return [partial(_check_line, self.directory or Path(), anomaly) for anomaly in verdict.anomalies]
 
     def _search_file(
         self, path: Path, matcher: _CrashMatcher, counts: dict[str, int], anomalies: list[Anomaly], budget: Budget
     ) -> str:
         """Add to `counts` and `anomalies`. Returns why the search stopped early, or ""."""
-        assert self.folder is not None
-        relative = path.relative_to(self.folder)
+        assert self.directory is not None
+        relative = path.relative_to(self.directory)
         excused_lines = _find_excused_lines(path, matcher, self.allowed_exits.get(relative.as_posix(), ()))
         if relative.parts[0] in self.damaged:
             excused_lines += _find_lines_about_damage(path)
@@ -274,10 +274,10 @@ def _find_lines_about_damage(path: Path) -> list[range]:
     return ranges
 
 
-def is_line_in_log(folder: Path, anomaly: Anomaly) -> bool:
+def is_line_in_log(directory: Path, anomaly: Anomaly) -> bool:
     """Whether the line that an anomaly names exists and matches the pattern."""
-    path = (folder / anomaly.certificate["file"]).resolve()
-    if not path.is_relative_to(folder.resolve()) or not path.is_file():
+    path = (directory / anomaly.certificate["file"]).resolve()
+    if not path.is_relative_to(directory.resolve()) or not path.is_file():
         return False
     matcher = _CrashMatcher(anomaly.certificate["pattern"], anomaly.certificate["healthy"])
     for number, line in enumerate(_read_lines(path), 1):
@@ -286,8 +286,8 @@ def is_line_in_log(folder: Path, anomaly: Anomaly) -> bool:
     return False
 
 
-def _check_line(folder: Path, anomaly: Anomaly) -> str:
-    return "" if is_line_in_log(folder, anomaly) else "the line is not in the log."
+def _check_line(directory: Path, anomaly: Anomaly) -> str:
+    return "" if is_line_in_log(directory, anomaly) else "the line is not in the log."
 
 
 class _CrashMatcher:

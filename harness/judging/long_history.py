@@ -42,7 +42,7 @@ from splitbrain.history.fault_effects import assess_faults
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.parts import PART_MEMORY_PER_BYTE, Parts, estimate_mebibytes
-from splitbrain.history.reader import find_history_file, find_run_folder
+from splitbrain.history.reader import find_history_file, find_run_directory
 from splitbrain.verdicts.result import Counts, Result
 from splitbrain.verdicts.verdict import Verdict
 
@@ -96,8 +96,10 @@ def judge_long_file(
     """
     path = find_history_file(options.path)
     try:
-        if not is_run and find_run_folder(options.path) is not None:
-            raise NeedsWholeFileError("it lies in the run folder of another tool; --convert-to writes it to one file")
+        if not is_run and find_run_directory(options.path) is not None:
+            raise NeedsWholeFileError(
+                "it lies in the run directory of another tool; --convert-to writes it to one file"
+            )
         if options.names:
             raise NeedsWholeFileError("its fields must be translated; --convert-to does that")
         reader = read_within(budget, path, BlockReader, path, options.header_fields(), options.history_bytes_max)

@@ -2,7 +2,7 @@
 
 Another tool's history may leave things open, so it may be judged several times. From the outermost step inwards:
 
-    _judge_foreign_folder     once for each isolation level that a folder of Jepsen or Maelstrom asks for
+    _judge_foreign_directory     once for each isolation level that a directory of Jepsen or Maelstrom asks for
     _judge_by_any_model       once for each model that its operations fit, if none is given
     _judge_from_any_start     again with other first values, to say whether a violation rests on empty keys
     judge_by_options          again with simultaneous events in another order
@@ -25,7 +25,7 @@ from splitbrain.harness.judging.open_model import judge_by_any_model
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.judging.outcome import REFUTED
 from splitbrain.history import History
-from splitbrain.history.reader import find_run_folder
+from splitbrain.history.reader import find_run_directory
 from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ NULL_MAY_BE_UNKNOWN: Final = (
 
 
 def judge_file(options: CheckOptions, budget: Budget) -> tuple[History, Result]:
-    """Judge the history file at `options.path`, or the run folder of Jepsen or Maelstrom there.
+    """Judge the history file at `options.path`, or the run directory of Jepsen or Maelstrom there.
 
     Returns:
         The history, with simultaneous events in the order that the result refers to, and the result.
@@ -48,24 +48,24 @@ def judge_file(options: CheckOptions, budget: Budget) -> tuple[History, Result]:
         UsageError, HistoryError: The options or the history are wrong.
         BudgetError: Time ran out while reading the history.
     """
-    foreign_folder = find_run_folder(options.path)
-    if foreign_folder is not None:
-        return _judge_foreign_folder(foreign_folder, options, budget)
+    foreign_directory = find_run_directory(options.path)
+    if foreign_directory is not None:
+        return _judge_foreign_directory(foreign_directory, options, budget)
     history = read_within(budget, options.path, load_history, options.path, options)
     return _judge_by_any_model(history, options, budget)
 
 
-def _judge_foreign_folder(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
-    """Judge the run folder of another tool by what its test asked for, unless the options say otherwise."""
+def _judge_foreign_directory(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
+    """Judge the run directory of another tool by what its test asked for, unless the options say otherwise."""
     from splitbrain.harness.judging import foreign_runs
-    from splitbrain.history.foreign import read_folder
+    from splitbrain.history.foreign import read_directory
 
-    folder = read_within(budget, path, read_folder, path)
-    history = read_within(budget, options.path, load_history, options.path, options, folder.models)
-    histories = foreign_runs.apply_folder(history, folder, path, has_initial=options.initial is not None)
+    directory = read_within(budget, path, read_directory, path)
+    history = read_within(budget, options.path, load_history, options.path, options, directory.models)
+    histories = foreign_runs.apply_directory(history, directory, path, has_initial=options.initial is not None)
     judged = [_judge_by_any_model(variant, options, budget) for variant in histories]
     history, result = max(judged, key=_rank_by_severity)
-    return history, foreign_runs.with_notes(result, histories, folder)
+    return history, foreign_runs.with_notes(result, histories, directory)
 
 
 def _rank_by_severity(judged: tuple[History, Result]) -> tuple[bool, bool]:

@@ -75,7 +75,7 @@ def fill_in(command: str, node: str, addresses: Addresses, data: str = "") -> st
         command: The user's shell command. Other braces and shell variables such as `${port}` stay as they are.
         node: The node that the command is for.
         addresses: Host and port of every node.
-        data: The node's data folder.
+        data: The node's data directory.
 
     >>> fill_in("serve {port} {peers}", "n1", {"n1": ("10.0.0.1", 80), "n2": ("10.0.0.2", 80)})
     'serve 80 n1=10.0.0.1:80,n2=10.0.0.2:80'
@@ -141,7 +141,7 @@ class OwnServer(System):
         Option(
             "server_files",
             "",
-            "files and folders that the server needs, copied to each node (docker, ssh)",
+            "files and directories that the server needs, copied to each node (docker, ssh)",
             separator=",",
             applies=when_set("server"),
         ),
@@ -158,7 +158,7 @@ class OwnServer(System):
         NORMAL_EXITS,
     )
     settings: Mapping[str, Any] = {option.name: option.default for option in options}
-    _current_folder = ""  # set if the servers run on this machine
+    _current_directory = ""  # set if the servers run on this machine
 
     def with_plan(self, plan: Plan, *, needs_client: bool = True) -> Self:
         """Return a copy that runs the plan's commands.
@@ -193,23 +193,23 @@ class OwnServer(System):
         system.extra_ports = [int(port) for port in HOST_AND_NUMBER.findall(" ".join(local_commands))]
         system.has_shards = bool(settings["leader_command"])  # the answers will show
         system.only_leader_answers = bool(settings["only_leader_answers"])
-        # Outside a container, a server that is not given our folder may have one of its own.
+        # Outside a container, a server that is not given our directory may have one of its own.
         system.may_hold_old_data = not needs_image and "{data}" not in insert_values(settings["server"])
         if not needs_image and not environment.is_remote:
-            system._current_folder = str(Path.cwd())
+            system._current_directory = str(Path.cwd())
         system.files()  # raises now if one is missing
         return system
 
     # ── starting servers ─────────────────────────────────────────────────────────────────────────────────────────────
 
     async def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Start:
-        """On this machine, the server runs in the current folder. Elsewhere it runs among its files, if it has any."""
+        """On this machine, the server runs in the current directory. Elsewhere it runs among its files, if it has any."""
         first = cluster.nodes[0]
         if treats_first_apart(options["server"]) and node.name != first.name and not cluster.formed:
             await _wait_until_listening(first)  # a server may give up if the node that it is to join is not there
         command = ["sh", "-c", _fill_in_for(options["server"], node, cluster)]
-        if self._current_folder:
-            return Start(command, working_directory=self._current_folder)
+        if self._current_directory:
+            return Start(command, working_directory=self._current_directory)
         files = self.files()
         if not files:
             return Start(command)

@@ -1,10 +1,10 @@
 """Keeps a finished run in a store: verdict, certificates, reports, the compressed history, and a line in the index.
 
-    folder = begin_run(test, store)
-    kept = keep(execute(test, folder), store)
+    directory = begin_run(test, store)
+    kept = keep(execute(test, directory), store)
 
 With `begin_run`, the run is in the store from its start, even if the harness is killed. If the run was made in a
-scratch folder, `keep` moves it into the store.
+scratch directory, `keep` moves it into the store.
 """
 
 from __future__ import annotations
@@ -74,12 +74,12 @@ def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = T
     """Write the verdict, reports and record of a run. After a write error, warn and still return the verdict.
 
     Args:
-        finished: A run in a folder from `begin_run`, or in a scratch folder that still exists.
+        finished: A run in a directory from `begin_run`, or in a scratch directory that still exists.
         night: The date of the batch that the run belongs to.
         index: Whether to add the record to the store's index. A campaign does that itself, in one process.
 
     Raises:
-        StoreError: A run cannot be moved from its scratch folder into the store.
+        StoreError: A run cannot be moved from its scratch directory into the store.
     """
     run = finished.run
     is_in_store = run.path.resolve().is_relative_to(store.resolve()) and run.file("plan.json").is_file()

@@ -25,7 +25,7 @@ def triage_store(store: Path, known: Path | None = None) -> Triage:
     """Triage the runs of a store.
 
     Args:
-        known: The file with marks; None for `known.toml` in the current folder.
+        known: The file with marks; None for `known.toml` in the current directory.
 
     Raises:
         UsageError, StoreError: The marks or the index cannot be read.

@@ -21,7 +21,7 @@ from splitbrain.checkers import sessions
 from splitbrain.checkers.core.compose import check_here
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.judging import suites
-from splitbrain.harness.runs.repeat_command import add_folder
+from splitbrain.harness.runs.repeat_command import add_directory
 from splitbrain.history import History
 from splitbrain.history.files import digest_of
 from splitbrain.interfaces.environment_kind import environment_traits
@@ -161,15 +161,15 @@ def _list_checkers_of_levels() -> dict[str, Checker]:
 
 def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[tuple[str, str]]:
     """Yield the suggested next commands as (label, command)."""
-    folder = run.destination or run.path
-    if folder.is_relative_to(Path.cwd()):
-        folder = folder.relative_to(Path.cwd())
-    path = shlex.quote(str(folder))
+    directory = run.destination or run.path
+    if directory.is_relative_to(Path.cwd()):
+        directory = directory.relative_to(Path.cwd())
+    path = shlex.quote(str(directory))
     can_shrink = result.outcome == "violation" and not is_shrunk
     shrink_command = plugin_files.add_to_command(f"splitbrain shrink {path}")
 
     if result.repeat:
-        yield "The same run", plugin_files.add_to_command(add_folder(result.repeat, folder))
+        yield "The same run", plugin_files.add_to_command(add_directory(result.repeat, directory))
     if _is_simulated(result):
         if can_shrink:
             yield "Reduce it to the operations and faults that matter, and get a test for your suite", shrink_command
@@ -198,14 +198,14 @@ def current_versions(system: System) -> dict[str, str]:
 
 def _describe_commit(file: Path) -> str:
     """Return "commit abc123" for a file that git tracks, else ""."""
-    folder = file.parent
+    directory = file.parent
     try:
-        commands.check([*GIT, "ls-files", "--error-unmatch", file.name], folder=folder)
-        settings = commands.check([*GIT, "config", "--list", "--name-only", "--show-scope"], folder=folder)
+        commands.check([*GIT, "ls-files", "--error-unmatch", file.name], directory=directory)
+        settings = commands.check([*GIT, "config", "--list", "--name-only", "--show-scope"], directory=directory)
         if re.search(r"^(local|worktree)\s+filter\.", settings, re.MULTILINE):  # --dirty would run these commands
             return ""
         description = commands.check(
-            [*GIT, "describe", "--always", "--dirty", "--exclude=*", "--abbrev=12"], folder=folder
+            [*GIT, "describe", "--always", "--dirty", "--exclude=*", "--abbrev=12"], directory=directory
         )
     except InfrastructureError:
         return ""

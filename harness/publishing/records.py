@@ -241,7 +241,7 @@ def add_missing_records(store: Path) -> None:
     """Give a record to every judged run whose record is damaged or missing."""
     if not store.is_dir():
         return
-    for entry in index.run_folders(store):
+    for entry in index.run_directories(store):
         run = Run(Path(entry.path))
         if index.read_run(run.path) or run.read_format() != FORMAT:
             continue

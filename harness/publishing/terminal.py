@@ -25,7 +25,7 @@ from typing import Any, Final
 from splitbrain.base import plugin_files
 from splitbrain.harness.publishing.progress import PlainLines
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.repeat_command import add_folder, repeat_command
+from splitbrain.harness.runs.repeat_command import add_directory, repeat_command
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.history.op import Op
 from splitbrain.interfaces.environment_kind import Environment
@@ -41,15 +41,15 @@ PrintLine = Callable[[str], None]
 
 
 @contextmanager
-def observe_in_terminal(test: Test, folder: Path, *, quiet: bool) -> Iterator[list[Observer]]:
+def observe_in_terminal(test: Test, directory: Path, *, quiet: bool) -> Iterator[list[Observer]]:
     """Yield the observers for `execute`. The panel stays until the block ends, and the terminal is then restored.
 
     Args:
-        folder: The run directory.
+        directory: The run directory.
         quiet: Whether to show nothing on standard error, unless Ctrl-\\ asks for the open operations.
     """
     with ExitStack() as cleanup:
-        display = _Display(test, folder, cleanup, quiet=quiet)
+        display = _Display(test, directory, cleanup, quiet=quiet)
         observers: list[Observer] = [display]
         if sys.stderr.isatty() and not quiet:
             observers.append(_LogTails(display, cleanup))
@@ -63,16 +63,16 @@ class _Display(Observer):
 
     panel: LivePanel
 
-    def __init__(self, test: Test, folder: Path, cleanup: ExitStack, *, quiet: bool) -> None:
+    def __init__(self, test: Test, directory: Path, cleanup: ExitStack, *, quiet: bool) -> None:
         self._test = test
         self._plan = test.plan
-        self._folder = folder
+        self._directory = directory
         self._cleanup = cleanup
         self._quiet = quiet
 
     def on_start(self, environment: Environment) -> None:
-        command = add_folder(repeat_command(self._test.plan), self._folder)
-        header = [f"repeat  {plugin_files.add_to_command(command)}", f"run     {self._folder}"]
+        command = add_directory(repeat_command(self._test.plan), self._directory)
+        header = [f"repeat  {plugin_files.add_to_command(command)}", f"run     {self._directory}"]
         self.panel = LivePanel(self._plan, environment.now_ns, header=header, quiet=self._quiet)
         self._cleanup.enter_context(self.panel)
         dump_on_quit = dumping_open_operations(self.panel.under_way, self._plan.concurrency, self.panel.say)

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.judging.run_facts import Failure
-from splitbrain.harness.runs.execute import execute, judge_remains, scratch_folder
+from splitbrain.harness.runs.execute import execute, judge_remains, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.verdicts.verdict import FAILED
 
@@ -19,8 +19,8 @@ def run_again(first: FinishedRun) -> FinishedRun:
     """Repeat a run that recorded everything. Return the first run, marked as failed if the second one differs."""
     if first.recording is None or first.result.outcome in FAILED:
         return first
-    with scratch_folder() as folder:
-        second = execute(first.test, folder, record="everything")
+    with scratch_directory() as directory:
+        second = execute(first.test, directory, record="everything")
     difference = _describe_difference(first, second)
     first.run.log("run-twice", equal=not difference)
     if not difference:

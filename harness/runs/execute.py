@@ -1,7 +1,7 @@
 """Runs a test and judges what it recorded. Every command, campaign and Python test makes its runs here.
 
-    with scratch_folder() as folder:
-        finished = execute(resolve(plan), folder)
+    with scratch_directory() as directory:
+        finished = execute(resolve(plan), directory)
         if finished.result.outcome == "violation":
             keep(finished, store)
 
@@ -24,7 +24,7 @@ import msgspec
 from splitbrain.archive.store import Run
 from splitbrain.base import output, redaction, shutdown, system_files
 from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError, StoreError
-from splitbrain.base.ledger import FAULT_KINDS, MANUAL, Ledger, temporary_folder, undo_leftovers
+from splitbrain.base.ledger import FAULT_KINDS, MANUAL, Ledger, temporary_directory, undo_leftovers
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.clients.programs import UnsupportedWorkloadError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
@@ -57,7 +57,7 @@ INTERRUPTED_BUDGET_S: Final = 2.0
 
 def execute(
     test: Test,
-    folder: Path,
+    directory: Path,
     observers: Sequence[Observer] = (),
     *,
     record: Detail = "nothing",
@@ -68,7 +68,7 @@ def execute(
     """Run a test, and judge it. If the run itself fails, the result says so.
 
     Args:
-        folder: Receives the history and the logs. It comes from `scratch_folder` or `keep.begin_run`.
+        directory: Receives the history and the logs. It comes from `scratch_directory` or `keep.begin_run`.
         record: For a simulated run: what `FinishedRun.recording` lists.
         processor_limit_s: For a simulated run: the processor seconds after which it fails (`processor_limit.py`).
         extra_monitors: Monitors that the caller wants, whatever the plan says.
@@ -78,8 +78,8 @@ def execute(
         RunInterrupted: The user ended the run. It is a KeyboardInterrupt.
         UsageError: The plan has a mistake that shows only while it runs.
     """
-    folder.mkdir(parents=True, exist_ok=True)
-    run = Run(folder)
+    directory.mkdir(parents=True, exist_ok=True)
+    run = Run(directory)
     declare_own_faults(test.plan)  # another plan of this process may use the same names
     if test.plan.nemesis:
         run.write(FAULTS_FILE, encode_facts(list_facts(test.plan)))
@@ -136,8 +136,8 @@ def execute(
 
 def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record: Detail = "nothing") -> FinishedRun:
     """Like `execute`, for a run that leaves no files. A simulated run gets the usual processor limit."""
-    with scratch_folder(in_memory=test.environment.is_simulated) as folder:
-        return execute(test, folder, observers, record=record, processor_limit_s=choose_limit_s(test.plan))
+    with scratch_directory(in_memory=test.environment.is_simulated) as directory:
+        return execute(test, directory, observers, record=record, processor_limit_s=choose_limit_s(test.plan))
 
 
 def judge_remains(test: Test, run: Run, failure: Failure, observers: Sequence[Observer] = ()) -> FinishedRun:
@@ -146,12 +146,12 @@ def judge_remains(test: Test, run: Run, failure: Failure, observers: Sequence[Ob
     return _judge(test, run, failure, observers)
 
 
-def scratch_folder(*, in_memory: bool = True) -> AbstractContextManager[Path]:
-    """Return a context with a temporary folder for one run. It is in memory if possible, unless TMPDIR is set."""
-    shared_memory = Path("/dev/shm")  # noqa: S108 - only for new folders with random names
+def scratch_directory(*, in_memory: bool = True) -> AbstractContextManager[Path]:
+    """Return a context with a temporary directory for one run. It is in memory if possible, unless TMPDIR is set."""
+    shared_memory = Path("/dev/shm")  # noqa: S108 - only for new directories with random names
     if in_memory and os.access(shared_memory, os.W_OK) and not os.environ.get("TMPDIR"):
-        return temporary_folder(shared_memory)
-    return temporary_folder()
+        return temporary_directory(shared_memory)
+    return temporary_directory()
 
 
 def _run_controller(controller: Controller, processor_limit_s: float | None) -> Failure | None:

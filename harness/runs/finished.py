@@ -36,7 +36,8 @@ class FinishedRun:
         started_ns: The environment's clock when the history began.
         file_operations: The servers' file calls in the main phase, rarest first; empty unless the plan traces files.
         crashed_in: The phases in which a server was crashed (`faults/phases.py`).
-        find_folder: Returns the folder with the run's page, for the message of a failed assertion; None without one.
+        find_directory: Returns the directory with the run's page, for the message of a failed assertion; None without
+            one.
 
     Only a simulated run has these:
         digest: A hash of everything that happened on the event loop.
@@ -54,7 +55,7 @@ class FinishedRun:
     started_ns: int = 0
     file_operations: tuple[FileOperation, ...] = ()
     crashed_in: frozenset[str] = frozenset()
-    find_folder: Callable[[], Path] | None = field(default=None, compare=False)
+    find_directory: Callable[[], Path] | None = field(default=None, compare=False)
     digest: str = ""
     history_digest: str = ""
     logs: Mapping[str, Sequence[str]] = field(default_factory=dict)
@@ -103,9 +104,9 @@ class FinishedRun:
         if self.result.interrupted or self.result.outcome not in accepted:
             raise AssertionError(self.describe())
 
-    def kept_in(self, folder: Path) -> FinishedRun:
-        """Return the run, knowing that this folder has its page."""
-        return replace(self, find_folder=lambda: folder)
+    def kept_in(self, directory: Path) -> FinishedRun:
+        """Return the run, knowing that this directory has its page."""
+        return replace(self, find_directory=lambda: directory)
 
     def describe(self) -> str:
         """Return the outcome, an example of each kind of anomaly, and where the page is."""
@@ -119,8 +120,8 @@ class FinishedRun:
             first_of_each_kind.setdefault(anomaly.name, anomaly.sentence)
         lines += [f"{name}: {sentence}" for name, sentence in first_of_each_kind.items()]
         lines.append(f"({result.title}, seed {self.plan.seed})")
-        if self.find_folder is not None:
-            lines.append(f"page: {self.find_folder() / 'report.html'}")
+        if self.find_directory is not None:
+            lines.append(f"page: {self.find_directory() / 'report.html'}")
         return output.escape_multiline("\n".join(lines))
 
 

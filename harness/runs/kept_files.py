@@ -1,4 +1,4 @@
-"""Copies files from the nodes into the run: their logs, and the folders that a system names in `kept_folders`."""
+"""Copies files from the nodes into the run: their logs, and the directories that a system names in `kept_directories`."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from typing import Final
 
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import InfrastructureError, RemoteError
-from splitbrain.base.ledger import temporary_folder
+from splitbrain.base.ledger import temporary_directory
 from splitbrain.interfaces.product_protocol import Node
 
 SIZE_MAX: Final = "16M"
 FILES_MAX: Final = 100
-"""A run keeps at most this many files from each folder of a node, and only those below SIZE_MAX."""
+"""A run keeps at most this many files from each directory of a node, and only those below SIZE_MAX."""
 PIECE_BYTES: Final = 2 << 20
 """How much of a file one command sends. In Base64, that must stay below the 4 MiB of output that SSH keeps."""
 SEND_PIECE: Final = 'dd if="$1" bs="$2" skip="$3" count=1 2>/dev/null | base64'
@@ -26,39 +26,39 @@ SEND_PIECE: Final = 'dd if="$1" bs="$2" skip="$3" count=1 2>/dev/null | base64'
 
 @contextmanager
 def storing_redacted(run: Run) -> Iterator[Path]:
-    """Yield a private temporary folder, and afterwards store its files in the run's `nodes/`, without secrets.
+    """Yield a private temporary directory, and afterwards store its files in the run's `nodes/`, without secrets.
 
     So the run directory never holds a log as the server wrote it, even if the harness is killed.
     """
-    with temporary_folder() as folder:
+    with temporary_directory() as directory:
         try:
-            yield folder
+            yield directory
         finally:
-            for path in sorted(folder.rglob("*")):
+            for path in sorted(directory.rglob("*")):
                 if path.is_file() and not path.is_symlink():
-                    run.write(f"nodes/{path.relative_to(folder)}", path.read_bytes(), is_external=True)
+                    run.write(f"nodes/{path.relative_to(directory)}", path.read_bytes(), is_external=True)
 
 
-async def copy_folders(nodes: Sequence[Node], folders: Sequence[str], target: Path) -> None:
-    """Copy `folders`, which are relative to each node's data folder, to `target/<node>/`. Absent ones are skipped.
+async def copy_directories(nodes: Sequence[Node], directories: Sequence[str], target: Path) -> None:
+    """Copy `directories`, which are relative to each node's data directory, to `target/<node>/`. Absent ones are skipped.
 
     Raises:
         InfrastructureError: A node could not be read. The files of the other nodes have been copied.
     """
     copies = []
     for node in nodes:
-        copies += [_copy_folder(node, folder, target / node.name) for folder in folders]
+        copies += [_copy_directory(node, directory, target / node.name) for directory in directories]
     for result in await asyncio.gather(*copies, return_exceptions=True):
         if isinstance(result, BaseException):
             raise result
 
 
-async def _copy_folder(node: Node, folder: str, target: Path) -> None:
-    source = f"{node.data}/{folder}"
+async def _copy_directory(node: Node, directory: str, target: Path) -> None:
+    source = f"{node.data}/{directory}"
     try:
         await _run_script(node, 'test -d "$1"', source)
     except RemoteError as error:
-        if error.status == 1:  # there is no such folder
+        if error.status == 1:  # there is no such directory
             return
         raise
     listing = await node.run("find", source, "-type", "f", "-size", f"-{SIZE_MAX}")
@@ -67,7 +67,7 @@ async def _copy_folder(node: Node, folder: str, target: Path) -> None:
         if not path.is_relative_to(source) or ".." in path.parts:  # a node's answer is not trusted
             raise InfrastructureError(f"{node.name} lists {line!r} as a file in {source}.")
         content = await _read_file(node, line)
-        copy = target / folder / path.relative_to(source)
+        copy = target / directory / path.relative_to(source)
         copy.parent.mkdir(parents=True, exist_ok=True)
         copy.write_bytes(content)
 

@@ -204,15 +204,15 @@ class CommandFault:
     def _build_entries(self, nodes: Nodes) -> Iterator[LedgerEntry]:
         """Yield one entry for each distinct lifting command, with the proofs of the nodes that it heals."""
         own = self._own
-        folder = str(Path.cwd())
+        directory = str(Path.cwd())
         variables = fingerprint_variables(f"{own.lift}\n{own.prove}", TARGET_VARIABLES)
-        details = {"folder": folder, "timeout_s": str(own.timeout_s), "process": THIS_PROCESS}
+        details = {"directory": directory, "timeout_s": str(own.timeout_s), "process": THIS_PROCESS}
         for lift in self._fill(own.lift, nodes):
             healed = [node for node in nodes if self._fill(own.lift, [node]) == [lift]]
             proofs = self._fill(own.prove, healed) if own.prove else []
             texts = {"lift": lift} | {f"prove {number}": proof for number, proof in enumerate(proofs)}
             is_list = any(separator in lift for separator in (";", "\n", "||"))  # `&&` would guard only its first part
-            remedy = f"cd {shlex.quote(folder)} && " + (f"({lift}\n)" if is_list else lift)
+            remedy = f"cd {shlex.quote(directory)} && " + (f"({lift}\n)" if is_list else lift)
             yield LedgerEntry("fault", self._context.kind, remedy, details, texts, variables)
 
 
@@ -231,7 +231,7 @@ def lift_fault(entry: LedgerEntry) -> bool:
     in_effect = (0,) if is_own_run else (0, *CANNOT_RUN)
     lift, *proofs = entry.commands.values()
     # Only the run itself knows the secrets that the commands may print.
-    shell = partial(ShellCommand, folder=entry.details["folder"], quotes_output=is_own_run)
+    shell = partial(ShellCommand, directory=entry.details["directory"], quotes_output=is_own_run)
     timeout_s = float(entry.details["timeout_s"])
 
     async def run_commands() -> None:

@@ -153,14 +153,14 @@ def _asks_for_snapshots(test: ResolvedTest) -> bool:
     return asked.implies(snapshots)
 
 
-def uses_data_folder(plan: Plan) -> bool:
+def uses_data_directory(plan: Plan) -> bool:
     """Whether the user's own server command has {data}."""
     return "{data}" in str(plan.options.get("server", ""))
 
 
 def may_kill_all(test: ResolvedTest) -> bool:
     """Whether all nodes may be killed at once: durability is promised, or the server uses {data}."""
-    if uses_data_folder(test.plan):
+    if uses_data_directory(test.plan):
         return True
     promises = promises_of(test.plan, test.system)
     if promises is None or promises.table.durability not in promises.guarantees:
@@ -192,7 +192,7 @@ def _may_hold_only_copy_in_memory(plan: Plan, guarantees: Sequence[str]) -> bool
     is_single_server = plan.nodes == 1 and plan.on != "running"  # there, nothing is killed
     is_alone = plan.system == "own" and (is_single_server or plan.has_roles)
     rules_out_loss = not {EVENTUAL, AT_LEAST_ONCE, EXACTLY_ONCE}.isdisjoint(guarantees)
-    return is_alone and not rules_out_loss and not uses_data_folder(plan)
+    return is_alone and not rules_out_loss and not uses_data_directory(plan)
 
 
 def check_names(plan: Plan) -> None:

@@ -11,7 +11,7 @@ from splitbrain.archive.store import Run
 from splitbrain.base.errors import InfrastructureError, SplitbrainError
 from splitbrain.harness.faults.client_proxy import ClientProxy
 from splitbrain.harness.runs.deadlines import DEADLINES_S, deadline
-from splitbrain.harness.runs.kept_files import copy_folders, storing_redacted
+from splitbrain.harness.runs.kept_files import copy_directories, storing_redacted
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import CLIENTS, Cluster, StopsProcesses
@@ -43,8 +43,8 @@ async def collect_logs(test: Test, cluster: Cluster, directory: Run, timeout_s: 
         with storing_redacted(directory) if has_secrets else nullcontext(directory.path / "nodes") as target:
             async with asyncio.timeout(timeout_s):
                 await cluster.collect_logs(target)
-                if test.system.kept_folders and cluster.members is not None:
-                    await copy_folders(cluster.members.nodes, test.system.kept_folders, target)
+                if test.system.kept_directories and cluster.members is not None:
+                    await copy_directories(cluster.members.nodes, test.system.kept_directories, target)
     except (SplitbrainError, OSError, TimeoutError) as error:
         directory.log("logs-missing", reason=str(error) or type(error).__name__)
 

@@ -22,12 +22,12 @@ from splitbrain.verdicts.result import Result
 
 
 def read_and_judge(
-    test: Test, folder: Path, budget: Budget | None = None, *, failure: Failure | None = None, verify: str = "quick"
+    test: Test, directory: Path, budget: Budget | None = None, *, failure: Failure | None = None, verify: str = "quick"
 ) -> tuple[History | None, Result]:
     """Judge the history and the logs in a run directory, and write nothing.
 
     Args:
-        folder: The run directory.
+        directory: The run directory.
         budget: The time for reading, judging and verifying; None for the plan's budget.
         failure: How the run itself failed, if it did.
         verify: As for `judge`.
@@ -39,7 +39,7 @@ def read_and_judge(
         BudgetError: Reading the history used up the budget.
         HistoryError: The history is malformed.
     """
-    run = Run(folder)
+    run = Run(directory)
     if not run.history_path.exists():
         failure = failure or Failure("harness", "The run recorded no history.")
         return None, result_of_failure(test, failure)

@@ -24,7 +24,7 @@ def repeat_command(plan: Plan) -> str:
     """Return the command that runs a plan again. It names only what differs from the defaults.
 
     A plan with own faults, listed faults or operations, or an option of several lines doesn't fit on a command line.
-    It is run from its file, in the run's folder: see `add_folder`.
+    It is run from its file, in the run's directory: see `add_directory`.
     """
     is_printable = all(str(value).isprintable() for value in plan.options.values())
     if plan.faults is not None or plan.operations is not None or plan.list_own_faults() or not is_printable:
@@ -58,9 +58,9 @@ def repeat_command(plan: Plan) -> str:
     return shlex.join(words)
 
 
-def add_folder(command: str, folder: Path) -> str:
-    """Make a result of `repeat_command` work outside the run's folder. A verdict has no path, since runs are moved."""
-    return shlex.join(["splitbrain", "run", str(folder / "plan.json")]) if command == FROM_FILE else command
+def add_directory(command: str, directory: Path) -> str:
+    """Make a result of `repeat_command` work outside the run's directory. A verdict has no path, since runs are moved."""
+    return shlex.join(["splitbrain", "run", str(directory / "plan.json")]) if command == FROM_FILE else command
 
 
 def _has_ignored_options(plan: Plan) -> bool:

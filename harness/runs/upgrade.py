@@ -31,7 +31,7 @@ from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.servers import ServerExit
 from splitbrain.history.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgrade_event
 from splitbrain.interfaces.environment_kind import environment_traits
-from splitbrain.interfaces.own_build import names_folder
+from splitbrain.interfaces.own_build import names_directory
 from splitbrain.interfaces.protocols import Cluster, MayMissPrograms, StopsProcesses
 from splitbrain.interfaces.system import System
 from splitbrain.interfaces.upgrades import is_version
@@ -69,10 +69,10 @@ def check_upgrade(test: ResolvedTest) -> None:
     if is_own and plan.episodes and not may_kill_all(test):
         raise PlanError(
             "An upgrade restarts servers during faults, which one that keeps no data need not survive:"
-            " give --server the folder {data}, or choose the faults with --nemesis."
+            " give --server the directory {data}, or choose the faults with --nemesis."
         )
-    if test.system.own_build or names_folder(version):
-        raise PlanError(f"{option} takes no folder: put your build in an image, for --image or --upgrade-image.")
+    if test.system.own_build or names_directory(version):
+        raise PlanError(f"{option} takes no directory: put your build in an image, for --image or --upgrade-image.")
     if not version:
         return
     if "image" not in plan.options:

@@ -18,7 +18,7 @@ from typing import Any, Self
 from splitbrain.base import clock
 from splitbrain.base.errors import PlanError, UsageError, suggest_name
 from splitbrain.base.workers import open_pool
-from splitbrain.harness.runs.execute import execute, scratch_folder
+from splitbrain.harness.runs.execute import execute, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import Test, resolve
@@ -128,8 +128,8 @@ def _run_candidate(
             test = resolve(plan, system=original.system, workload=original.workload)
     except PlanError:  # an edit went too far, and `splitbrain run` would refuse its plan
         return None, 0
-    with scratch_folder() as folder:
-        finished = execute(test, folder, processor_limit_s=choose_limit_s(plan, slowness))
+    with scratch_directory() as directory:
+        finished = execute(test, directory, processor_limit_s=choose_limit_s(plan, slowness))
     anomaly = find_wanted(finished, wanted)
     failure = None
     if anomaly is not None and finished.exact is not None and finished.history is not None:

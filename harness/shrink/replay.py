@@ -12,7 +12,7 @@ from splitbrain.archive.store import Run
 from splitbrain.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.publishing.counterexamples import list_finished
 from splitbrain.harness.publishing.keep import without_certificates
-from splitbrain.harness.runs.execute import execute, scratch_folder
+from splitbrain.harness.runs.execute import execute, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.history.files import digest_of, read_content
@@ -38,7 +38,7 @@ def resolve_simulated(run: Run) -> Test:
 
 
 def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], bytes]:
-    """Repeat a run in a scratch folder.
+    """Repeat a run in a scratch directory.
 
     Args:
         run: A simulated run.
@@ -52,8 +52,8 @@ def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], byt
         SplitbrainError: It recorded no history this time.
     """
     test = resolve_simulated(run)
-    with scratch_folder() as folder:
-        again = execute(test, folder, record="everything" if trace_form else "nothing")
+    with scratch_directory() as directory:
+        again = execute(test, directory, record="everything" if trace_form else "nothing")
         if not again.history_digest or (trace_form and again.history is None):
             raise SplitbrainError(f"{run.path}: the replay failed: {again.result.reason}")
         digests = {

@@ -14,7 +14,7 @@ from splitbrain.archive.store import default_store
 from splitbrain.base import system_files
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.publishing.keep import begin_run, keep
-from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
+from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored, find_changed_fields
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly
@@ -88,9 +88,9 @@ def run_plan(
         if finished.history is None:
             return finished
         # Most simulated runs are never looked at, and the seed gives the same run again.
-        return replace(finished, find_folder=cache(lambda: _repeat_in_default_store(test)))
-    with scratch_folder(in_memory=False) as folder:
-        finished = execute(test, folder)
+        return replace(finished, find_directory=cache(lambda: _repeat_in_default_store(test)))
+    with scratch_directory(in_memory=False) as directory:
+        finished = execute(test, directory)
         if finished.result.outcome == "valid":
             return finished
         kept = keep(finished, default_store()).run
@@ -103,25 +103,25 @@ def _repeat_in_default_store(test: Test) -> Path:
 
 
 def _execute_and_keep(test: Test, store: Path) -> FinishedRun:
-    folder = begin_run(test, store)
-    finished = execute(test, folder, record="messages", processor_limit_s=choose_limit_s(test.plan))
+    directory = begin_run(test, store)
+    finished = execute(test, directory, record="messages", processor_limit_s=choose_limit_s(test.plan))
     keep(finished, store)
-    return finished.kept_in(folder)
+    return finished.kept_in(directory)
 
 
-def allow_if_file(system: str, folder: Path = Path()) -> str:
+def allow_if_file(system: str, directory: Path = Path()) -> str:
     """If a system is a Python file, allow it and return its absolute path. The user's code names it, so it is trusted.
 
     Args:
         system: A registered name, or the path of a Python file.
-        folder: Where to look for the file, before the current folder.
+        directory: Where to look for the file, before the current directory.
 
     Raises:
         PlanError: There is no such file.
     """
     if not system_files.is_file(system):
         return system
-    for file in (folder / system, Path(system)):
+    for file in (directory / system, Path(system)):
         if file.is_file():
             return system_files.allow(file)
-    raise PlanError(f"There is no file {system!r} (the current folder is {Path.cwd()}).")
+    raise PlanError(f"There is no file {system!r} (the current directory is {Path.cwd()}).")

@@ -234,7 +234,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> None:
     seeds = _choose_seeds(pyfuncitem.config, getattr(pyfuncitem.function, MARK))
     has_other_seeds = len(seeds) > 1
     if finished.result.outcome == "untested" and finished.result.counts.ok and has_other_seeds:
-        pytest.skip(replace(finished, find_folder=None).describe())
+        pytest.skip(replace(finished, find_directory=None).describe())
     pytest.fail(finished.describe(), pytrace=False)
 
 
@@ -272,11 +272,11 @@ def _read_cluster_mark(request: pytest.FixtureRequest) -> dict[str, Any]:
     mark = request.node.get_closest_marker("cluster")
     if mark is None:
         raise UsageError('Say which cluster the test needs: @pytest.mark.cluster(system="etcd"), or ("plan.toml").')
-    folder = request.path.parent
-    fields = read_fields(folder / mark.args[0]) if mark.args else {}
+    directory = request.path.parent
+    fields = read_fields(directory / mark.args[0]) if mark.args else {}
     fields = merge_fields(fields, mark.kwargs)
     if isinstance(fields.get("system"), str):
-        fields["system"] = allow_if_file(fields["system"], folder)
+        fields["system"] = allow_if_file(fields["system"], directory)
     return fields
 
 
@@ -317,8 +317,8 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
         return
 
     lines = [f"replay   {_format_replay_command(item)} --splitbrain-seed {finished.plan.seed}"]
-    if finished.find_folder is not None:
-        lines.append(f"run      {finished.find_folder()}")
+    if finished.find_directory is not None:
+        lines.append(f"run      {finished.find_directory()}")
     can_shrink = finished.test.environment.is_simulated and finished.anomalies() and finished.exact is not None
     if can_shrink and not item.config.getoption("--splitbrain-no-shrink"):
         lines += _shrink(finished)
@@ -336,7 +336,7 @@ def _find_run(item: pytest.Item) -> FinishedRun | None:
 
 
 def _format_replay_command(item: pytest.Item) -> str:
-    """Return the command that runs the test again, from the folder where pytest was started."""
+    """Return the command that runs the test again, from the directory where pytest was started."""
     file = os.path.relpath(item.path, item.config.invocation_params.dir)
     # A node id looks like "tests/test_store.py::test_name[seed-3]".
     _, _, name_with_seed = item.nodeid.partition("::")
@@ -351,15 +351,15 @@ def _format_replay_command(item: pytest.Item) -> str:
 def _shrink(finished: FinishedRun) -> list[str]:
     """Shrink a failing run. Returns the lines for the report, with a listing of the smallest run that still fails."""
     from splitbrain.harness.publishing.counterexamples import list_finished
-    from splitbrain.harness.runs.execute import execute, scratch_folder
+    from splitbrain.harness.runs.execute import execute, scratch_directory
     from splitbrain.harness.runs.processor_limit import discard_quietly
     from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted
     from splitbrain.harness.shrink.shrinker import shrink_run
 
     wanted = choose_anomalies(finished.result)
-    with discard_quietly(), scratch_folder() as folder:
+    with discard_quietly(), scratch_directory() as directory:
         shrunk, test = shrink_run(finished, wanted, SHRINK_BUDGET_S)
-        small = execute(test, folder)
+        small = execute(test, directory)
         anomaly = find_wanted(small, wanted)
         if anomaly is None:
             return ["not shrunk: the run does not fail in the same way again. Does the system read the real clock?"]

@@ -38,7 +38,7 @@ def simulate(
 
     Args:
         system, workload: Registered names, or objects of your own. A system may also be the path of a Python file,
-            from the folder of the test or else from the current one.
+            from the directory of the test or else from the current one.
         seeds: The number of seeds; 20 by default. `--splitbrain-seeds` overrides it.
         first_seed: The first of these consecutive seeds.
         plan: Fields of the plan, such as `nodes`, `nemesis`, `rate`, `time_limit_s` or `options`. With `on`, the runs

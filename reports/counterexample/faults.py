@@ -91,7 +91,7 @@ def describe_fault_end(fault: FaultEvidence) -> str:
 
 
 def _describe_damage(fault: FaultEvidence) -> str:
-    """Return a space and a sentence about the first folder or file that a power failure undid or tore; "" if none."""
+    """Return a space and a sentence about the first directory or file that a power failure undid or tore; "" if none."""
     if not fault.file_damage:
         return ""
     node, phrase = fault.file_damage[0]

@@ -173,7 +173,7 @@ def read_origin(log: Path) -> Origin | None:
 
 
 def read_events(
-    folder: Path,
+    directory: Path,
     patterns: Mapping[str, str],
     origin: Origin | None,
     errors: Container[tuple[str, int]] = (),
@@ -182,7 +182,7 @@ def read_events(
     """Return the events in the logs of all nodes, by time.
 
     Args:
-        folder: Holds a folder of logs for each node.
+        directory: Holds a directory of logs for each node.
         patterns: A regular expression for each kind of event.
         origin: If None, the logs cannot be placed beside the history, so nothing is read.
         errors: The (file, line number) of lines that are errors whatever the patterns say.
@@ -192,7 +192,7 @@ def read_events(
         return []
     compiled = {kind: re.compile(pattern) for kind, pattern in patterns.items()}
     events: list[LogEvent] = []
-    for line, time in _scan_logs(folder, origin, clocks):
+    for line, time in _scan_logs(directory, origin, clocks):
         matches = [(kind, match) for kind, pattern in compiled.items() if (match := pattern.search(line.message))]
         is_error = (line.file, line.number) in errors
         if not matches and not is_error:
@@ -231,11 +231,11 @@ def find_seen_leaders(fault_events: Iterable[Op]) -> list[LogEvent]:
 
 
 def read_lines(
-    folder: Path, events: Iterable[LogEvent], origin: Origin | None, about_ns: int, clocks: NodeClocks = NO_SKEW
+    directory: Path, events: Iterable[LogEvent], origin: Origin | None, about_ns: int, clocks: NodeClocks = NO_SKEW
 ) -> list[TimedLogLine]:
     """Return the LINES_MAX log lines nearest to `about_ns`, by time, and mark the lines of `events`.
 
-    `folder`, `origin` and `clocks` are as for `read_events`.
+    `directory`, `origin` and `clocks` are as for `read_events`.
     """
     if origin is None:
         return []
@@ -244,18 +244,18 @@ def read_lines(
         if event.log is not None:
             kinds[event.log.file, event.log.line] = "error" if event.kind == "error" else "event"
     lines = []
-    for line, time in _scan_logs(folder, origin, clocks):
+    for line, time in _scan_logs(directory, origin, clocks):
         kind = kinds.get((line.file, line.number), "")
         lines.append(TimedLogLine(time_ns=time.time_ns, log=line.to_log_line(line.message, time), kind=kind))
     nearest = heapq.nsmallest(LINES_MAX, lines, key=lambda line: abs(line.time_ns - about_ns))
     return sorted(nearest, key=lambda line: line.time_ns)
 
 
-def _scan_logs(folder: Path, origin: Origin, clocks: NodeClocks) -> Iterator[tuple[_RawLine, CorrectedTime]]:
+def _scan_logs(directory: Path, origin: Origin, clocks: NodeClocks) -> Iterator[tuple[_RawLine, CorrectedTime]]:
     """Yield every log line that has a time. The run directory may be someone else's, so no link is followed."""
-    if not folder.is_dir() or folder.is_symlink():
+    if not directory.is_dir() or directory.is_symlink():
         return
-    for path in sorted(folder.glob("*/*")):
+    for path in sorted(directory.glob("*/*")):
         checkpoint()
         if path.is_symlink() or path.parent.is_symlink() or not path.is_file():
             continue

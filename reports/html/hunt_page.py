@@ -32,22 +32,22 @@ ROW_GROUPS: Final = {
 
 def render_hunt(report: HuntReport, counterexamples: Mapping[str, Counterexample]) -> bytes:
     """Render the page, to be saved at `report.page`. `counterexamples` are by the directory of a run, reduced or not."""
-    folder = Path(report.page).parent
+    directory = Path(report.page).parent
     by_name = groupby(report.columns, key=lambda column: column.name)
     return render_page(
         "hunt.html",
         report=report,
         tag=TAGS[report.outcome],
-        rounds=[_describe_round(findings, counterexamples, folder) for findings in report.group_findings()],
+        rounds=[_describe_round(findings, counterexamples, directory) for findings in report.group_findings()],
         rows=[row for row in report.rows if row.total.rounds or (row.drawn and not report.ended_at_finding)],
         row_groups=ROW_GROUPS,
         column_groups=[(name, len(list(columns))) for name, columns in by_name],
-        problems=[(problem, _link(problem.run, folder)) for problem in report.problems],
+        problems=[(problem, _link(problem.run, directory)) for problem in report.problems],
     )
 
 
 def _describe_round(
-    findings: list[HuntFinding], counterexamples: Mapping[str, Counterexample], folder: Path
+    findings: list[HuntFinding], counterexamples: Mapping[str, Counterexample], directory: Path
 ) -> dict[str, Any]:
     first = findings[0]
     counterexample = counterexamples.get(first.reduced or first.run)
@@ -56,14 +56,14 @@ def _describe_round(
         "anomalies": name_anomalies(findings),
         "counterexample": counterexample,
         "picture": draw_counterexample(counterexample) if counterexample else None,
-        "link": _link(first.run, folder),
-        "reduced_link": _link(first.reduced, folder),
+        "link": _link(first.run, directory),
+        "reduced_link": _link(first.reduced, directory),
         "command": plugin_files.add_to_command(f"splitbrain run {shlex.quote(first.plan)}"),
     }
 
 
-def _link(run: str, folder: Path) -> str:
-    """Return the address of a run's page, seen from the hunt's folder; "" for no run."""
+def _link(run: str, directory: Path) -> str:
+    """Return the address of a run's page, seen from the hunt's directory; "" for no run."""
     if not run:
         return ""
-    return f"./{quote(os.path.relpath(run, folder))}/report.html"
+    return f"./{quote(os.path.relpath(run, directory))}/report.html"

@@ -104,7 +104,7 @@ def describe_finding(finding: TriagedFinding) -> dict[str, Any]:
 def link_to_run(record: Record) -> str:
     """Return the address of a run's page, relative to the store; "" once the page was removed.
 
-    A store may come from someone else. Quoting keeps a folder named `javascript:…` from becoming a scheme.
+    A store may come from someone else. Quoting keeps a directory named `javascript:…` from becoming a scheme.
     """
     if not record.page:
         return ""

@@ -19,7 +19,7 @@ from splitbrain.reports.text import SENTENCE_LIMIT, sanitize
 
 
 def render_night(summary: NightSummary) -> bytes:
-    """Render the page of a night, to be saved in a subfolder of the store."""
+    """Render the page of a night, to be saved in a subdirectory of the store."""
     counts = Counter(finding.state for finding in summary.triage.findings)
     findings = _describe_findings(summary)
     return render_page(

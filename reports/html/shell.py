@@ -21,7 +21,7 @@ def render_page(template: str, scripts: Sequence[str] = (), **values: Any) -> by
     """Render a template that extends `shell.html`.
 
     Args:
-        template: A file in this folder.
+        template: A file in this directory.
         scripts: Names in `assets/` besides `shell`, in the order in which they are joined.
         values: What the template shows. Everything is escaped.
     """
@@ -71,7 +71,7 @@ def hash_source(text: str) -> str:
 
 @cache
 def load_template(name: str) -> jinja2.Template:
-    """Load a template of this folder. It escapes all values, and fails on undefined ones."""
+    """Load a template of this directory. It escapes all values, and fails on undefined ones."""
     environment = jinja2.Environment(
         loader=jinja2.FileSystemLoader(HERE),
         autoescape=True,

@@ -43,10 +43,10 @@ def format_summary(report: HuntReport) -> str:
     lines += _wrap_all("time", report.describe_time_use())
     lines.append(_label("page", report.page))
     if report.findings:
-        folder = shlex.quote(str(Path(report.page).parent))
-        lines.append(_label("next", f"splitbrain show {folder}"))
+        directory = shlex.quote(str(Path(report.page).parent))
+        lines.append(_label("next", f"splitbrain show {directory}"))
         if not report.findings[0].tried:
-            lines.append(_label("", plugin_files.add_to_command(f"splitbrain shrink {folder}")))
+            lines.append(_label("", plugin_files.add_to_command(f"splitbrain shrink {directory}")))
     return "".join(f"{line}\n" for line in lines)
 
 

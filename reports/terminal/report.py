@@ -122,7 +122,7 @@ def print_verdict(
 
 
 def format_run_path(path: Path) -> str:
-    """Shorten a path for display: `store/latest` if that points to it, and relative to this folder if possible."""
+    """Shorten a path for display: `store/latest` if that points to it, and relative to this directory if possible."""
     latest = path.parent.parent / "latest"
     if latest.is_symlink() and latest.resolve() == path.resolve():
         path = latest

@@ -320,7 +320,7 @@ def list_logs(run: LoadedRun) -> Tab:
     heading = f"{'second':>9}  node line"
     if len(items) >= LINES_MAX:
         heading += f" (only {format_number(LINES_MAX)} lines; nodes/ has all)"
-    empty = "No log line has a time that fits the history. The run's folder nodes/ has the files, if there are any."
+    empty = "No log line has a time that fits the history. The run's directory nodes/ has the files, if there are any."
     return _make_tab(items, heading, empty)
 
 

@@ -16,7 +16,7 @@ from typing import Final, Literal, NamedTuple
 
 from splitbrain.archive.index import RECORD
 from splitbrain.archive.jobs import CountedJob, Job
-from splitbrain.archive.manifests import Manifest, is_manifest_folder
+from splitbrain.archive.manifests import Manifest, is_manifest_directory
 from splitbrain.archive.record import Record
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import UsageError
@@ -123,7 +123,7 @@ def _need_every_job(evidence: NightEvidence) -> Iterator[NightGap]:
         advice = "If you removed it, give the number of jobs with --expect-jobs."
         yield NightGap("missing", f"job {absent.name}", f"Earlier nights had it test {tested}. {advice}")
     for job in evidence.jobs:
-        if not job.folders:
+        if not job.directories:
             yield NightGap("missing", f"job {job.name}", "Its store holds no run.", job=job.name)
     names = [*(job.name for job in evidence.jobs), *evidence.stale]
     if len(names) < evidence.expected_jobs:
@@ -189,12 +189,12 @@ def _count_code(manifest: Manifest, *, excuses_findings: bool) -> Literal[0, 1, 
 
 def _need_every_run_that_was_made(evidence: NightEvidence) -> Iterator[NightGap]:
     for job in evidence.jobs:
-        folders = job.folders
+        directories = job.directories
         for manifest in job.manifests.values():
             if not manifest.is_complete:
                 continue
             for run in manifest.made:
-                if run not in folders:
+                if run not in directories:
                     detail = f"The job made it, but it is gone.{_describe_unmade(job, manifest)}"
                     yield NightGap("missing", f"run {job.store / run}", detail, job=job.name)
 
@@ -212,12 +212,12 @@ def _describe_unmade(job: Job, manifest: Manifest) -> str:
 
 def _need_a_record_of_every_run(evidence: NightEvidence) -> Iterator[NightGap]:
     for job in evidence.jobs:
-        for folder in job.unreadable:
-            run = Run(job.store / folder)
-            if is_manifest_folder(folder):
+        for directory in job.unreadable:
+            run = Run(job.store / directory)
+            if is_manifest_directory(directory):
                 detail = f"{run.path} holds no readable manifest."
                 yield NightGap("damaged", f"the plan of job {job.name}", detail, job=job.name)
-            elif _needs_no_record(job, folder):
+            elif _needs_no_record(job, directory):
                 continue
             elif (run.path / RECORD).exists() or run.read_optional("verdict.json"):
                 yield NightGap(
@@ -228,12 +228,12 @@ def _need_a_record_of_every_run(evidence: NightEvidence) -> Iterator[NightGap]:
                 yield NightGap("unfinished", f"run {run.path}", detail, job=job.name)
 
 
-def _needs_no_record(job: Job, folder: str) -> bool:
-    run = Run(job.store / folder)
+def _needs_no_record(job: Job, directory: str) -> bool:
+    run = Run(job.store / directory)
     if run.read_optional("shrunk.json"):  # it repeats a run that has a record
         return True
     for manifest in job.manifests.values():
-        if manifest.folder == folder and manifest.is_complete and not manifest.made:  # a shard without cases
+        if manifest.directory == directory and manifest.is_complete and not manifest.made:  # a shard without cases
             return True
     if run.read_optional("verdict.json"):
         return False
@@ -241,13 +241,13 @@ def _needs_no_record(job: Job, folder: str) -> bool:
     plan = run.read_optional("plan.json")
     if not plan:
         return False
-    later = [record for record in job.records if _strip_random_id(record.run) >= _strip_random_id(folder)]
+    later = [record for record in job.records if _strip_random_id(record.run) >= _strip_random_id(directory)]
     return any(Run(job.store / record.run).read_optional("plan.json") == plan for record in later)
 
 
-def _strip_random_id(folder: str) -> str:
+def _strip_random_id(directory: str) -> str:
     """Turn "etcd-register/20261221T180554-f91103" into "etcd-register/20261221T180554"."""
-    return folder[: -len("-f91103")]
+    return directory[: -len("-f91103")]
 
 
 def _need_intact_runs(evidence: NightEvidence) -> Iterator[NightGap]:

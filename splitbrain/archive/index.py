@@ -64,7 +64,7 @@ def read(store: Path, *, verify: bool = False) -> list[Record]:
     """Read all runs, the oldest first. A damaged index is rebuilt, and standard error says so.
 
     Args:
-        store: The folder of run directories.
+        store: The directory of run directories.
         verify: Whether to compare the index with every run directory. Only that notices lines that are gone or changed.
 
     Raises:
@@ -76,7 +76,7 @@ def read(store: Path, *, verify: bool = False) -> list[Record]:
         with open(store / INDEX, "rb", opener=_open_regular) as index:
             fcntl.flock(index, fcntl.LOCK_SH)  # a writer may have emptied it for a moment
             content = _read_index(index)
-            in_folders = _read_folders(store) if verify else []
+            in_directories = _read_directories(store) if verify else []
     except FileNotFoundError:
         return []
     except OSError as error:
@@ -86,7 +86,7 @@ def read(store: Path, *, verify: bool = False) -> list[Record]:
     is_intact = len(records) == len(content.splitlines())
     if is_intact and verify:
         lines = {record.to_line() for record in latest}
-        is_intact = all(record.to_line() in lines for record in _keep_latest(in_folders))
+        is_intact = all(record.to_line() in lines for record in _keep_latest(in_directories))
     if is_intact:
         return latest
     return _repair(store, records)
@@ -97,27 +97,27 @@ def _repair(store: Path, readable: Sequence[Record]) -> list[Record]:
     try:
         with _locked(store) as index:
             # Read it again: another process may have added to it.
-            records = _keep_latest([*_decode(_read_index(index)), *_read_folders(store)])
+            records = _keep_latest([*_decode(_read_index(index)), *_read_directories(store)])
             index.truncate(0)
             index.write(_encode(records))
     except StoreError as error:
         sys.stderr.write(f"The index is damaged, so the run directories were read instead. {error}\n")
-        return _keep_latest([*readable, *_read_folders(store)])
+        return _keep_latest([*readable, *_read_directories(store)])
     sys.stderr.write(f"{store / INDEX} was damaged or incomplete. It was rebuilt from the run directories.\n")
     return records
 
 
-def _read_folders(store: Path) -> list[Record]:
+def _read_directories(store: Path) -> list[Record]:
     records: list[Record] = []
-    for folder in run_folders(store):
-        records += _decode(_read(Path(folder.path) / RECORD))
+    for directory in run_directories(store):
+        records += _decode(_read(Path(directory.path) / RECORD))
     return records
 
 
-def read_run(folder: Path) -> list[Record]:
+def read_run(directory: Path) -> list[Record]:
     """Read the records in one run directory. A record that names another directory is left out."""
-    name = Run(folder).name_in_store
-    return [record for record in _decode(_read(folder / RECORD)) if record.run == name]
+    name = Run(directory).name_in_store
+    return [record for record in _decode(_read(directory / RECORD)) if record.run == name]
 
 
 def rebuild(store: Path) -> int:
@@ -129,7 +129,7 @@ def rebuild(store: Path) -> int:
     if not store.is_dir():
         return 0
     with _locked(store) as index:
-        records = _read_folders(store)
+        records = _read_directories(store)
         index.truncate(0)
         index.write(_encode(records))
         return len({record.run for record in records})
@@ -155,16 +155,16 @@ def _without_page(record: Record) -> Record:
     return msgspec.structs.replace(record, page="")
 
 
-def run_folders(store: Path) -> Iterator[os.DirEntry[str]]:
+def run_directories(store: Path) -> Iterator[os.DirEntry[str]]:
     """Yield every directory `store/<family>/<run>`, except links."""
-    for family in _list_subfolders(store):
-        yield from _list_subfolders(family.path)
+    for family in _list_subdirectories(store):
+        yield from _list_subdirectories(family.path)
 
 
-def _list_subfolders(folder: str | Path) -> list[os.DirEntry[str]]:
-    with os.scandir(folder) as entries:
-        folders = [entry for entry in entries if entry.is_dir(follow_symlinks=False)]
-    return sorted(folders, key=lambda entry: entry.name)
+def _list_subdirectories(directory: str | Path) -> list[os.DirEntry[str]]:
+    with os.scandir(directory) as entries:
+        directories = [entry for entry in entries if entry.is_dir(follow_symlinks=False)]
+    return sorted(directories, key=lambda entry: entry.name)
 
 
 def _read_index(index: IO[bytes]) -> bytes:

@@ -14,7 +14,7 @@ from typing import Annotated, Final
 import msgspec
 
 from splitbrain.archive import index
-from splitbrain.archive.manifests import Manifest, is_manifest_folder, read_manifest
+from splitbrain.archive.manifests import Manifest, is_manifest_directory, read_manifest
 from splitbrain.archive.record import Record
 from splitbrain.archive.store import Run
 
@@ -45,7 +45,7 @@ class Job:
         return str(self.store)
 
     @property
-    def folders(self) -> set[str]:
+    def directories(self) -> set[str]:
         return {*(record.run for record in self.records), *self.manifests, *self.unreadable}
 
     @property
@@ -65,39 +65,39 @@ class Job:
             times.append(began)
             with suppress(OverflowError):
                 times.append(began + timedelta(seconds=min(record.duration_s, _LONGEST_S)))
-        for folder in (*self.manifests, *self.unreadable):
-            timestamp = Path(folder).name[: len("20261221T180554")]
+        for directory in (*self.manifests, *self.unreadable):
+            timestamp = Path(directory).name[: len("20261221T180554")]
             with suppress(ValueError):
                 times.append(datetime.strptime(timestamp, "%Y%m%dT%H%M%S").replace(tzinfo=UTC))
         return sorted(times)
 
 
-def list_folders(store: Path) -> list[str]:
+def list_directories(store: Path) -> list[str]:
     """List the directories of runs, campaigns and manifests in a store."""
     if not store.is_dir():
         return []
-    folders = []
-    for entry in index.run_folders(store):
+    directories = []
+    for entry in index.run_directories(store):
         path = Path(entry.path)
         if _DATED.fullmatch(path.name) or (path / index.RECORD).exists():
-            folders.append(f"{path.parent.name}/{path.name}")
-    return folders
+            directories.append(f"{path.parent.name}/{path.name}")
+    return directories
 
 
-def read_job(store: Path, folders: Iterable[str]) -> Job:
+def read_job(store: Path, directories: Iterable[str]) -> Job:
     """Read these directories of a job's store."""
     job = Job(store)
-    for folder in folders:
-        if is_manifest_folder(folder):
-            manifest = read_manifest(Run(store / folder))
+    for directory in directories:
+        if is_manifest_directory(directory):
+            manifest = read_manifest(Run(store / directory))
             if manifest is not None:
-                job.manifests[folder] = manifest
+                job.manifests[directory] = manifest
                 continue
-        records = index.read_run(store / folder)
+        records = index.read_run(store / directory)
         if records:
             job.records += records
         else:
-            job.unreadable.append(folder)
+            job.unreadable.append(directory)
     return job
 
 

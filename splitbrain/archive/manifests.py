@@ -23,11 +23,11 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         campaign: Equal for the shards of one campaign, and only for these.
         series: Equal for campaigns of which a later one replaces an earlier one.
-        began: With microseconds, to order attempts whose folders are named after the same second.
+        began: With microseconds, to order attempts whose directories are named after the same second.
         number, count: As in --shard.
         night: The night of its runs; "" unless it is one.
         planned: For a night: the combination and the seed of each run.
-        folder: The campaign's own directory in the store; "" without one.
+        directory: The campaign's own directory in the store; "" without one.
         provisional_codes: The exit codes that the summary decides anew, from the runs of all shards.
         made: The directories to which it gave a record.
         failed_runs: How many of its runs could not be completed.
@@ -42,7 +42,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     count: Annotated[int, msgspec.Meta(ge=1)]
     night: str = ""
     planned: tuple[tuple[str, int], ...] = ()
-    folder: str = ""
+    directory: str = ""
     provisional_codes: tuple[int, ...] = ()
     made: tuple[str, ...] = ()
     failed_runs: int = 0
@@ -55,27 +55,27 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         return self.campaign, self.count
 
 
-def is_manifest_folder(folder: str) -> bool:
+def is_manifest_directory(directory: str) -> bool:
     """Whether a directory `<family>/<run>` of a store should hold a manifest."""
-    family, _, _name = folder.partition("/")
+    family, _, _name = directory.partition("/")
     return family == FAMILY
 
 
-def write_manifest(folder: Run, manifest: Manifest) -> None:
-    """Write or replace the manifest of a folder of the family `FAMILY`."""
-    folder.write(MANIFEST, msgspec.json.encode(manifest) + b"\n")
+def write_manifest(directory: Run, manifest: Manifest) -> None:
+    """Write or replace the manifest of a directory of the family `FAMILY`."""
+    directory.write(MANIFEST, msgspec.json.encode(manifest) + b"\n")
 
 
-def write_exit_code(folder: Run, exit_code: int) -> None:
+def write_exit_code(directory: Run, exit_code: int) -> None:
     """Correct the exit code on a manifest: a command may know more than its campaign did."""
-    manifest = read_manifest(folder)
+    manifest = read_manifest(directory)
     if manifest is not None and manifest.exit_code != exit_code:
-        write_manifest(folder, msgspec.structs.replace(manifest, exit_code=exit_code))
+        write_manifest(directory, msgspec.structs.replace(manifest, exit_code=exit_code))
 
 
-def read_manifest(folder: Run) -> Manifest | None:
-    """Read the manifest in a folder; None if it is missing or damaged."""
+def read_manifest(directory: Run) -> Manifest | None:
+    """Read the manifest in a directory; None if it is missing or damaged."""
     try:
-        return msgspec.json.decode(folder.read_optional(MANIFEST), type=Manifest)
+        return msgspec.json.decode(directory.read_optional(MANIFEST), type=Manifest)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         return None

@@ -43,7 +43,7 @@ class _MarksFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def find_marks(plan: Path | None) -> Path:
-    """Return the file of marks beside a plan file, if there is one; else the one in the current folder."""
+    """Return the file of marks beside a plan file, if there is one; else the one in the current directory."""
     if plan is not None and (plan.parent / KNOWN).exists():
         return plan.parent / KNOWN
     return Path(KNOWN)

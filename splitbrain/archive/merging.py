@@ -20,12 +20,12 @@ from splitbrain.archive.jobs import (
     CountedJob,
     Job,
     Summary,
-    list_folders,
+    list_directories,
     read_job,
     read_summaries,
     write_summaries,
 )
-from splitbrain.archive.manifests import is_manifest_folder
+from splitbrain.archive.manifests import is_manifest_directory
 from splitbrain.archive.marks import KnownFinding
 from splitbrain.archive.record import BETWEEN_NIGHTS, Record, day_of, name_night
 from splitbrain.archive.store import Run
@@ -67,15 +67,15 @@ def merge_night(
     """
     earlier = index.read(store, verify=True)
     summaries = read_summaries(store)
-    counted = _collect_counted_folders(earlier, summaries)
+    counted = _collect_counted_directories(earlier, summaries)
     all_jobs = [_read_newest(source, store, counted) for source in dict.fromkeys(sources)]
-    if not any(job.folders for job in all_jobs):
+    if not any(job.directories for job in all_jobs):
         raise UsageError(
             f"There is no judged run in {', '.join(map(str, sources))}. Name the stores that the jobs wrote."
         )
 
     # A job is fresh if it has something that no summary has counted, and stale if it belongs to an earlier night.
-    fresh = [job for job in all_jobs if job.folders - counted.keys()]
+    fresh = [job for job in all_jobs if job.directories - counted.keys()]
     stale = _find_stale(all_jobs, fresh, counted, summaries, pipeline)
     jobs = [job for job in all_jobs if job.name not in stale]
     arrived = [job for job in fresh if job.name not in stale]
@@ -83,8 +83,8 @@ def merge_night(
         attempts = [summary.night for summary in summaries if pipeline and summary.pipeline == pipeline]
         night = _name_night(arrived, earlier, attempts)
     else:  # the summary is being repeated
-        folders = {folder for job in all_jobs for folder in job.folders}
-        night = max(counted[folder] for folder in folders if folder in counted)
+        directories = {directory for job in all_jobs for directory in job.directories}
+        night = max(counted[directory] for directory in directories if directory in counted)
     records = _copy_runs(store, jobs, night)
 
     absent = []
@@ -107,7 +107,7 @@ def merge_night(
     return MergedNight(night=night, records=records, gaps=gaps)
 
 
-def _collect_counted_folders(records: Sequence[Record], summaries: Sequence[Summary]) -> dict[str, str]:
+def _collect_counted_directories(records: Sequence[Record], summaries: Sequence[Summary]) -> dict[str, str]:
     """Map each directory that a store has counted already to its night."""
     nights: dict[str, str] = {}
     for summary in summaries:
@@ -122,16 +122,16 @@ def _read_newest(source: Path, store: Path, counted: Mapping[str, str]) -> Job:
     """Read what no summary has counted of a job yet. If there is nothing, read what the last summary counted."""
     if source.resolve() == store.resolve():
         raise UsageError(f"{source} is the store to copy into. Name another one with --store.")
-    folders = list_folders(source)
-    new_folders = [folder for folder in folders if folder not in counted]
-    old_folders = [folder for folder in folders if folder in counted]
-    if old_folders and not new_folders:
-        last_night = max(counted[folder] for folder in old_folders)
-        return read_job(source, [folder for folder in old_folders if counted[folder] == last_night])
-    job = read_job(source, new_folders)
-    if job.folders:
-        _add_unfinished_campaigns(job, old_folders)
-        _add_earlier_shards(job, old_folders)
+    directories = list_directories(source)
+    new_directories = [directory for directory in directories if directory not in counted]
+    old_directories = [directory for directory in directories if directory in counted]
+    if old_directories and not new_directories:
+        last_night = max(counted[directory] for directory in old_directories)
+        return read_job(source, [directory for directory in old_directories if counted[directory] == last_night])
+    job = read_job(source, new_directories)
+    if job.directories:
+        _add_unfinished_campaigns(job, old_directories)
+        _add_earlier_shards(job, old_directories)
     return job
 
 
@@ -150,13 +150,13 @@ def _add_earlier_shards(job: Job, counted: Sequence[str]) -> None:
     late = [manifest for manifest in job.manifests.values() if manifest.count > 1]
     if not late:
         return
-    manifests = read_job(job.store, [folder for folder in counted if is_manifest_folder(folder)]).manifests
+    manifests = read_job(job.store, [directory for directory in counted if is_manifest_directory(directory)]).manifests
     for name, manifest in manifests.items():
         siblings = [late_manifest for late_manifest in late if late_manifest.whole == manifest.whole]
         is_repeated = any(sibling.number == manifest.number for sibling in siblings)
         is_recent = any(sibling.began - manifest.began <= BETWEEN_NIGHTS for sibling in siblings)
         if is_recent and not is_repeated:
-            lacking = (set(manifest.made) & set(counted)) - job.folders
+            lacking = (set(manifest.made) & set(counted)) - job.directories
             job.records += read_job(job.store, sorted(lacking)).records
             job.manifests[name] = manifest
 
@@ -169,8 +169,8 @@ def _find_stale(
     began = _find_beginning(jobs)
     nights = {}  # for each job that has nothing new, the last night that counted it
     for job in jobs:
-        if job.folders and job not in fresh:
-            nights[job.name] = max(counted[folder] for folder in job.folders)
+        if job.directories and job not in fresh:
+            nights[job.name] = max(counted[directory] for directory in job.directories)
     for job in jobs:
         night = nights.get(job.name)
         night_summaries = [summary for summary in summaries if summary.night == night]
@@ -268,21 +268,21 @@ def _make_counted_job(job: Job, gaps: Sequence[NightGap], *, is_stale: bool) -> 
 
 
 def _copy_runs(store: Path, jobs: Sequence[Job], night: str) -> list[Record]:
-    folders = {record.run: job.store / record.run for job in jobs for record in job.records}
-    for run, folder in folders.items():
+    directories = {record.run: job.store / record.run for job in jobs for record in job.records}
+    for run, directory in directories.items():
         target = Run(store).file(run)
         for path in target.rglob("*"):
             Run(store).file(str(path.relative_to(store)))  # raises for a link, which the copy would write through
         try:
-            shutil.copytree(folder, target, ignore=_find_special_files, dirs_exist_ok=True)
+            shutil.copytree(directory, target, ignore=_find_special_files, dirs_exist_ok=True)
         except OSError as error:
-            raise StoreError(f"Cannot copy {folder} into {store}: {error}.") from error
+            raise StoreError(f"Cannot copy {directory} into {store}: {error}.") from error
     records = [msgspec.structs.replace(record, night=night) for job in jobs for record in job.records]
     index.add(store, records)
     return records
 
 
-def _find_special_files(folder: str, names: list[str]) -> list[str]:
+def _find_special_files(directory: str, names: list[str]) -> list[str]:
     """Links, pipes and devices are not copied: in a download, they could expose any local file, or never end."""
-    paths = [Path(folder, name) for name in names]
+    paths = [Path(directory, name) for name in names]
     return [path.name for path in paths if path.is_symlink() or not (path.is_file() or path.is_dir())]

@@ -43,7 +43,7 @@ _UNITS: Final[dict[str, tuple[Unit, int]]] = {
 _DAYS_MAX: Final = 36_500
 """A longer time counts as a hundred years, so that subtracting it from today cannot overflow."""
 _RUN: Final = re.compile(r"[^/.][^/]*/\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)
-"""`<family>/<utc time>-<id>`: what `create_folder` makes."""
+"""`<family>/<utc time>-<id>`: what `create_directory` makes."""
 
 
 @dataclass(frozen=True)
@@ -71,7 +71,7 @@ def prune(store: Path, limit: Retention, marks: Sequence[KnownFinding], spared: 
     """Remove the oldest runs beyond a limit; yields a sentence for each.
 
     Args:
-        store: The folder of run directories.
+        store: The directory of run directories.
         limit: The age, number or size of the runs to keep.
         marks: Findings that are known, whose evidence stays.
         spared: Runs that stay in any case, relative to the store.
@@ -136,31 +136,31 @@ def _find_marked_runs(runs: Sequence[Record], store: Path, marks: Sequence[Known
 
 
 def _is_run(store: Path, run: str) -> bool:
-    """Whether this names a run directory of the store with a record. An index from elsewhere may name any folder."""
-    folder = store / run
-    is_linked = folder.is_symlink() or folder.parent.is_symlink()
-    return _RUN.fullmatch(run) is not None and not is_linked and (folder / index.RECORD).is_file()
+    """Whether this names a run directory of the store with a record. An index from elsewhere may name any directory."""
+    directory = store / run
+    is_linked = directory.is_symlink() or directory.parent.is_symlink()
+    return _RUN.fullmatch(run) is not None and not is_linked and (directory / index.RECORD).is_file()
 
 
-def _measure_size(folder: Path) -> int:
+def _measure_size(directory: Path) -> int:
     """Return the bytes of everything in a run directory apart from its record."""
     total = 0
-    record = folder / index.RECORD
+    record = directory / index.RECORD
     if record.exists():
         total -= record.lstat().st_size
-    for parent, _, names in os.walk(folder):
+    for parent, _, names in os.walk(directory):
         for name in names:
             with contextlib.suppress(FileNotFoundError):
                 total += Path(parent, name).lstat().st_size
     return total
 
 
-def _strip(folder: Path) -> None:
+def _strip(directory: Path) -> None:
     """Remove everything but the record, and the link that calls this run the latest of its family."""
-    latest = folder.parent / "latest"
-    if latest.is_symlink() and str(latest.readlink()) == folder.name:
+    latest = directory.parent / "latest"
+    if latest.is_symlink() and str(latest.readlink()) == directory.name:
         latest.unlink()
-    for path in list(folder.iterdir()):
+    for path in list(directory.iterdir()):
         if path.is_dir() and not path.is_symlink():
             shutil.rmtree(path)
         elif path.name != index.RECORD:

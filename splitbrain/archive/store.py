@@ -52,7 +52,7 @@ FORMAT_FILE: Final = "format"
 _MEMBERS_MAX: Final = 10_000
 """Readers of a plan make lists of its nodes and clients. No run has this many."""
 NO_ACCESS_TO_LOGS: Final = "no-access-to-logs"
-"""An empty file in the folder of a node whose environment never has logs."""
+"""An empty file in the directory of a node whose environment never has logs."""
 MISSING_LOG: Final = "missing.txt"
 """Takes the place of a node's log that could not be collected, and holds the reason."""
 BLIND_SPOTS_FILE: Final = "blind_spots.txt"
@@ -96,10 +96,10 @@ class Run:
         return self.path / "report.html"
 
     def file(self, name: str) -> Path:
-        """Return the path of a file or folder in the run, which need not exist; `name` may have folders.
+        """Return the path of a file or directory in the run, which need not exist; `name` may have directories.
 
         Raises:
-            UsageError: It is outside the run, is a link, lies behind one, or is neither a file nor a folder.
+            UsageError: It is outside the run, is a link, lies behind one, or is neither a file nor a directory.
         """
         path = self.path
         for part in Path(name).parts:
@@ -184,7 +184,7 @@ class Run:
         """Write a file atomically and without secrets. A link of that name is replaced, not followed.
 
         Args:
-            name: It may include folders.
+            name: It may include directories.
             is_external: Whether another program wrote the content (see `base/redaction.py`).
 
         Raises:
@@ -195,37 +195,37 @@ class Run:
         target = self.path / name
         temporary = f".{target.name}.part"
         try:
-            with self._open_folder(Path(name).parent) as folder:
+            with self._open_directory(Path(name).parent) as directory:
                 with contextlib.suppress(FileNotFoundError):  # left by a killed harness, or a planted link
-                    os.unlink(temporary, dir_fd=folder)
+                    os.unlink(temporary, dir_fd=directory)
                 try:
-                    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o666, dir_fd=folder)
+                    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o666, dir_fd=directory)
                     with os.fdopen(descriptor, "wb") as file:
                         file.write(content)
                         file.flush()
                         os.fsync(file.fileno())
-                    os.replace(temporary, target.name, src_dir_fd=folder, dst_dir_fd=folder)
+                    os.replace(temporary, target.name, src_dir_fd=directory, dst_dir_fd=directory)
                 except OSError:
                     with contextlib.suppress(OSError):
-                        os.unlink(temporary, dir_fd=folder)
+                        os.unlink(temporary, dir_fd=directory)
                     raise
         except OSError as error:
             raise StoreError(f"{target}: cannot be written: {error.strerror}.") from error
         return target
 
     @contextlib.contextmanager
-    def _open_folder(self, name: Path) -> Iterator[int]:
-        """Open a subfolder, creating it if needed. Each level is opened with O_NOFOLLOW to prevent symlink races."""
+    def _open_directory(self, name: Path) -> Iterator[int]:
+        """Open a subdirectory, creating it if needed. Each level is opened with O_NOFOLLOW to prevent symlink races."""
         self.path.mkdir(parents=True, exist_ok=True)
         with contextlib.ExitStack() as stack:
-            folder = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
-            stack.callback(os.close, folder)
+            directory = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
+            stack.callback(os.close, directory)
             for part in name.parts:
                 with contextlib.suppress(FileExistsError):
-                    os.mkdir(part, dir_fd=folder)
-                folder = os.open(part, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=folder)
-                stack.callback(os.close, folder)
-            yield folder
+                    os.mkdir(part, dir_fd=directory)
+                directory = os.open(part, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=directory)
+                stack.callback(os.close, directory)
+            yield directory
 
     def pack_history(self) -> None:
         """Compress the history. Only the process that recorded it may call this, once nothing more is recorded.
@@ -299,13 +299,13 @@ def create_run(store: Path, plan: Plan, run_id: str = "") -> Run:
     Raises:
         StoreError: It names the directory and the reason.
     """
-    run = create_folder(store, f"{short_name(plan.system)}-{plan.workload}", run_id)
+    run = create_directory(store, f"{short_name(plan.system)}-{plan.workload}", run_id)
     run.write_plan(plan)
     _update_link(run, store / "latest", Path(run.path.parent.name) / run.run_id)
     return run
 
 
-def create_folder(store: Path, family: str, run_id: str = "") -> Run:
+def create_directory(store: Path, family: str, run_id: str = "") -> Run:
     """Make a fresh directory `store/<family>/<utc time>-<id>`, and point its family's `latest` at it.
 
     Raises:
@@ -351,8 +351,8 @@ def reject_planted_link(output: Path) -> None:
 
 def find_runs(store: Path) -> list[Path]:
     """List the run directories of a store, newest last."""
-    folders = [plan.parent for plan in store.glob("*/*/plan.json") if not plan.parent.is_symlink()]
-    return sorted(folders, key=lambda folder: folder.name)
+    directories = [plan.parent for plan in store.glob("*/*/plan.json") if not plan.parent.is_symlink()]
+    return sorted(directories, key=lambda directory: directory.name)
 
 
 def latest_run(store: Path) -> Path:
@@ -363,10 +363,10 @@ def latest_run(store: Path) -> Path:
     """
     if (store / "latest" / "plan.json").is_file():
         return store / "latest"
-    folders = find_runs(store)  # the link may be gone, or the file system may have no links
-    if not folders:
+    directories = find_runs(store)  # the link may be gone, or the file system may have no links
+    if not directories:
         raise UsageError(f"There is no run in {store} yet. Make one with `splitbrain run`, or name a directory.")
-    return folders[-1]
+    return directories[-1]
 
 
 def _update_link(run: Run, link: Path, target: Path) -> None:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.base.system_files import find_state_folder
+from splitbrain.base.system_files import find_state_directory
 from splitbrain.plan import Plan
 
 
@@ -42,4 +42,4 @@ def _is_harmless(plan: Plan) -> bool:
 def _find_path(stored: Plan) -> Path:
     parts = [bytes(Path.cwd()), msgspec.structs.replace(stored, seed=0)]
     content = msgspec.json.encode(parts, order="deterministic")
-    return find_state_folder() / "splitbrain.trusted" / hashlib.sha256(content).hexdigest()
+    return find_state_directory() / "splitbrain.trusted" / hashlib.sha256(content).hexdigest()

@@ -17,7 +17,7 @@ TIMEOUT_S: Final = 10.0
 OUTPUT_MAX: Final = 400
 """How many characters of a failed command's output the error message quotes."""
 SEARCH_PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
-"""Users' search paths often lack the folders of system programs."""
+"""Users' search paths often lack the directories of system programs."""
 
 
 def find_program(program: str) -> str | None:
@@ -31,13 +31,13 @@ def run(
     stdin: bytes = b"",
     timeout_s: float = TIMEOUT_S,
     environment: Mapping[str, str] | None = None,
-    folder: Path | None = None,
+    directory: Path | None = None,
 ) -> subprocess.CompletedProcess[bytes]:
     """Run a command to completion, without checking its exit status.
 
     Args:
         environment: Its environment variables; None inherits them from this process.
-        folder: Its working directory; None inherits it from this process.
+        directory: Its working directory; None inherits it from this process.
 
     Raises:
         InfrastructureError: There is no such program, or it did not end in time.
@@ -52,7 +52,7 @@ def run(
             capture_output=True,
             timeout=timeout_s,
             env=environment,
-            cwd=folder,
+            cwd=directory,
             check=False,
         )
     except subprocess.TimeoutExpired as error:
@@ -67,14 +67,14 @@ def check(
     stdin: bytes = b"",
     timeout_s: float = TIMEOUT_S,
     environment: Mapping[str, str] | None = None,
-    folder: Path | None = None,
+    directory: Path | None = None,
 ) -> str:
     """Run a command that must succeed, and return its output. It takes the same arguments as `run`.
 
     Raises:
         InfrastructureError: As for `run`, or the exit status is not 0. The message quotes the end of the output.
     """
-    result = run(arguments, stdin=stdin, timeout_s=timeout_s, environment=environment, folder=folder)
+    result = run(arguments, stdin=stdin, timeout_s=timeout_s, environment=environment, directory=directory)
     if result.returncode == 0:
         return result.stdout.decode(errors="replace")
     message = f"`{' '.join(arguments)}` gave exit status {result.returncode}"

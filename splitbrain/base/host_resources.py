@@ -1,4 +1,4 @@
-"""Undo functions for the links, namespaces and folders that a run creates on this machine (see `ledger.py`).
+"""Undo functions for the links, namespaces and directories that a run creates on this machine (see `ledger.py`).
 
 Each returns whether the resource existed, and ignores a name that does not follow splitbrain's naming scheme.
 """
@@ -22,7 +22,7 @@ from splitbrain.base.ledger import LedgerEntry
 
 MOUNTS: Final = Path("/proc/self/mountinfo")
 RETRIES_S: Final = (0.0, 0.05, 0.2, 0.5)
-"""Pauses before each attempt to remove a folder: a process that is being killed may still write to it."""
+"""Pauses before each attempt to remove a directory: a process that is being killed may still write to it."""
 
 
 def remove_link(entry: LedgerEntry) -> bool:
@@ -44,35 +44,35 @@ def remove_namespace(entry: LedgerEntry) -> bool:
     return commands.run(["ip", "netns", "delete", name]).returncode == 0
 
 
-def remove_folder(entry: LedgerEntry) -> bool:
-    """Remove a folder of this user, after unmounting its file systems and detaching its loop devices."""
+def remove_directory(entry: LedgerEntry) -> bool:
+    """Remove a directory of this user, after unmounting its file systems and detaching its loop devices."""
     if not re.fullmatch(r"/(?:.*/)?splitbrain-[\w.-]+", entry.name):
         return False
-    folder = Path(entry.name)
+    directory = Path(entry.name)
     try:
-        status = folder.lstat()
+        status = directory.lstat()
     except FileNotFoundError:
         return False
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
         return False
-    folder = folder.resolve()
-    for mount_point in list_mounts_below(str(folder)):
+    directory = directory.resolve()
+    for mount_point in list_mounts_below(str(directory)):
         commands.run(["umount", "--lazy", mount_point])
-    for device in _find_loop_devices(folder):
+    for device in _find_loop_devices(directory):
         commands.run(["losetup", "--detach", device])
     for pause_s in RETRIES_S:
         sleep_s(pause_s)
-        shutil.rmtree(folder, ignore_errors=True)
-        if not folder.exists():
+        shutil.rmtree(directory, ignore_errors=True)
+        if not directory.exists():
             return True
-    raise InfrastructureError(f"The folder {folder} could not be removed.")
+    raise InfrastructureError(f"The directory {directory} could not be removed.")
 
 
-def list_mounts_below(folder: str) -> list[str]:
-    """The mount points at or below a folder, most recent first."""
+def list_mounts_below(directory: str) -> list[str]:
+    """The mount points at or below a directory, most recent first."""
     if not MOUNTS.exists():
         return []
-    prefix = folder.rstrip("/") + "/"
+    prefix = directory.rstrip("/") + "/"
     mount_points = []
     for line in reversed(MOUNTS.read_bytes().splitlines()):
         # "36 35 7:0 / /mnt/my\040disk rw - ext4 ...": the fifth field is the mount point, with octal escapes.
@@ -84,9 +84,9 @@ def list_mounts_below(folder: str) -> list[str]:
     return mount_points
 
 
-def _find_loop_devices(folder: Path) -> Iterator[str]:
+def _find_loop_devices(directory: Path) -> Iterator[str]:
     for file in Path("/sys/block").glob("loop*/loop/backing_file"):
         with contextlib.suppress(OSError):  # it was detached meanwhile
-            if file.read_text().startswith(f"{folder}/"):
+            if file.read_text().startswith(f"{directory}/"):
                 device = file.parents[1].name  # /sys/block/loop3/loop/backing_file
                 yield f"/dev/{device}"

@@ -9,8 +9,8 @@ An entry is removed only after its undo has succeeded. A process holds a lock on
 however the process ends. So the entries of an unlocked ledger are leftovers, and `undo_leftovers` takes them over: for
 `splitbrain cleanup`, for a campaign whose worker died, and for the next run against the same target.
 
-A ledger decides what is deleted and which commands run. So ledgers are kept only in folders that belong to this user
-and that no other user can open. They hold no credentials.
+A ledger decides what is deleted and which commands run. So ledgers are kept only in directories that belong to this
+user and that no other user can open. They hold no credentials.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ UNDO_FUNCTIONS: Final = {
     "test data": "splitbrain.harness.runs.leftover_data:remove_test_data",
     "link": "splitbrain.base.host_resources:remove_link",
     "namespace": "splitbrain.base.host_resources:remove_namespace",
-    "folder": "splitbrain.base.host_resources:remove_folder",
+    "directory": "splitbrain.base.host_resources:remove_directory",
 }
 """The function that undoes each kind of entry. It takes the entry, and returns whether there was anything to undo.
 
@@ -162,7 +162,7 @@ class Change:
 
 
 class Ledger:
-    """The undo log of one run, or of one temporary folder. Use as a context manager. The first entry creates the file.
+    """The undo log of one run, or of one temporary directory. Use as a context manager. The first entry creates the file.
 
     Args:
         targets: Names of the user's systems that the run changes, from `Environment.list_targets`.
@@ -227,30 +227,30 @@ class Ledger:
         """Undo the changes of these kinds, except those whose undo has failed before. Failures are raised on exit."""
         list(_undo_all([change for change in self.list_changes(kinds) if not change.failure]))
 
-    def make_folder(self, where: Path | None = None) -> Path:
-        """Make an empty folder that only this user can open.
+    def make_directory(self, where: Path | None = None) -> Path:
+        """Make an empty directory that only this user can open.
 
         Args:
-            where: The parent folder; by default the system's temporary folder.
+            where: The parent directory; by default the system's temporary directory.
         """
         parent = Path(os.path.realpath(where or tempfile.gettempdir()))  # as the kernel names mounts and disks
-        folder = parent / f"splitbrain-{self.run_id}-{secrets.token_hex(4)}"
-        self.add(LedgerEntry("folder", str(folder)))
+        directory = parent / f"splitbrain-{self.run_id}-{secrets.token_hex(4)}"
+        self.add(LedgerEntry("directory", str(directory)))
         try:
             mode = parent.stat().st_mode
             is_world_writable = mode & stat.S_IWOTH
             is_sticky = mode & stat.S_ISVTX
             if is_world_writable and not is_sticky:
-                raise InfrastructureError(f"{parent}: everybody can replace what is in this folder; name another.")
-            folder.mkdir(mode=0o700)
+                raise InfrastructureError(f"{parent}: everybody can replace what is in this directory; name another.")
+            directory.mkdir(mode=0o700)
         except OSError as error:
-            raise InfrastructureError(f"The folder {folder} cannot be made: {error.strerror}.") from error
-        return folder
+            raise InfrastructureError(f"The directory {directory} cannot be made: {error.strerror}.") from error
+        return directory
 
     def _create_file(self) -> IO[bytes]:
-        folder = choose_state_directory()
+        directory = choose_state_directory()
         while True:
-            file = (folder / f"{self.run_id}-{secrets.token_hex(4)}.jsonl").open("xb", buffering=0)
+            file = (directory / f"{self.run_id}-{secrets.token_hex(4)}.jsonl").open("xb", buffering=0)
             with contextlib.suppress(OSError):  # some network file systems have no locks; then it counts as in use
                 fcntl.flock(file, fcntl.LOCK_EX)
             was_removed = os.fstat(file.fileno()).st_nlink == 0
@@ -260,10 +260,10 @@ class Ledger:
 
 
 @contextlib.contextmanager
-def temporary_folder(where: Path | None = None) -> Iterator[Path]:
-    """Create a folder that is removed on exit, or by `splitbrain cleanup` after a SIGKILL."""
+def temporary_directory(where: Path | None = None) -> Iterator[Path]:
+    """Create a directory that is removed on exit, or by `splitbrain cleanup` after a SIGKILL."""
     with Ledger() as ledger:
-        yield ledger.make_folder(where)
+        yield ledger.make_directory(where)
 
 
 def fingerprint_variables(text: str, implicit: Iterable[str]) -> dict[str, str]:
@@ -372,13 +372,15 @@ def undo_leftovers(
 def _list_ledgers() -> list[Path]:
     """Newest run first: its faults may keep the data of an older run from being removed."""
     ledgers = []
-    for folder in _list_candidate_folders():
+    for directory in _list_candidate_directories():
         with contextlib.suppress(OSError):
-            paths = sorted(folder.glob("*.jsonl"), reverse=True)
-            if _is_private(folder):
+            paths = sorted(directory.glob("*.jsonl"), reverse=True)
+            if _is_private(directory):
                 ledgers += paths
             elif paths:
-                output.warn(f"The undo logs in {folder} are ignored: it must be a directory of yours with mode 0700.")
+                output.warn(
+                    f"The undo logs in {directory} are ignored: it must be a directory of yours with mode 0700."
+                )
     return ledgers
 
 
@@ -436,8 +438,8 @@ def _decode_entry(line: bytes) -> LedgerEntry | None:
 def excluding_other_cleanups() -> Iterator[None]:
     """Wait for this user's other cleanups, and make new ones wait until the block ends. It cannot be nested."""
     with contextlib.ExitStack() as stack:
-        for folder in filter(_is_private, _list_candidate_folders()):
-            descriptor = os.open(folder, os.O_RDONLY)
+        for directory in filter(_is_private, _list_candidate_directories()):
+            descriptor = os.open(directory, os.O_RDONLY)
             stack.callback(os.close, descriptor)
             with contextlib.suppress(OSError):  # some network file systems have no locks
                 fcntl.flock(descriptor, fcntl.LOCK_EX)
@@ -448,22 +450,22 @@ def excluding_other_cleanups() -> Iterator[None]:
 
 
 def choose_state_directory() -> Path:
-    """Return the first candidate folder that is private and writable, creating it if necessary."""
-    for folder in _list_candidate_folders():
+    """Return the first candidate directory that is private and writable, creating it if necessary."""
+    for directory in _list_candidate_directories():
         with contextlib.suppress(OSError):
-            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        if _is_private(folder) and os.access(folder, os.W_OK):
-            return folder
-    candidates = ", ".join(map(str, _list_candidate_folders()))
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if _is_private(directory) and os.access(directory, os.W_OK):
+            return directory
+    candidates = ", ".join(map(str, _list_candidate_directories()))
     raise InfrastructureError(
-        f"There is no safe place for the undo log: none of {candidates} is a folder of yours with mode 0700."
+        f"There is no safe place for the undo log: none of {candidates} is a directory of yours with mode 0700."
     )
 
 
-def _list_candidate_folders() -> list[Path]:
-    """$XDG_STATE_HOME (by default in the home folder), then the temporary folder.
+def _list_candidate_directories() -> list[Path]:
+    """$XDG_STATE_HOME (by default in the home directory), then the temporary directory.
 
-    The home folder comes from the password database: under `sudo`, $HOME may belong to another user.
+    The home directory comes from the password database: under `sudo`, $HOME may belong to another user.
     """
     fallback = Path(tempfile.gettempdir()) / f"splitbrain-{os.geteuid()}"
     state = Path(os.environ.get("XDG_STATE_HOME", ""))
@@ -475,9 +477,9 @@ def _list_candidate_folders() -> list[Path]:
     return [state / "splitbrain", fallback]
 
 
-def _is_private(folder: Path) -> bool:
+def _is_private(directory: Path) -> bool:
     try:
-        status = folder.lstat()
+        status = directory.lstat()
     except OSError:
         return False
     is_ours = status.st_uid == os.geteuid()

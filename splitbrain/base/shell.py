@@ -38,17 +38,17 @@ class ShellCommand:
     """A command that runs during a `with` block. If it has not ended by then, its session is killed.
 
     Args:
-        folder: Its working directory; None for that of this process.
+        directory: Its working directory; None for that of this process.
         quotes_output: Whether `describe` includes the last line that it printed.
 
     Raises:
         InfrastructureError: On entry, if no shell can be started there.
     """
 
-    def __init__(self, text: str, folder: str | None = None, *, quotes_output: bool = True) -> None:
+    def __init__(self, text: str, directory: str | None = None, *, quotes_output: bool = True) -> None:
         self._quotes_output = quotes_output
         self._text = text
-        self._folder = folder
+        self._directory = directory
 
     def __enter__(self) -> Self:
         self._output = tempfile.TemporaryFile()
@@ -58,7 +58,7 @@ class ShellCommand:
                 stdin=subprocess.DEVNULL,
                 stdout=self._output,
                 stderr=subprocess.STDOUT,
-                cwd=self._folder,
+                cwd=self._directory,
                 start_new_session=True,
             )
         except OSError as error:

@@ -43,7 +43,7 @@ def is_file(system: str) -> bool:
 
 
 def short_name(system: str) -> str:
-    """Return a plan's `system` as it appears in titles and in the names of folders.
+    """Return a plan's `system` as it appears in titles and in the names of directories.
 
     >>> short_name("/project/my_store.py"), short_name("etcd@3.5")
     ('my_store', 'etcd@3.5')
@@ -160,17 +160,18 @@ def report_mistake(error: BaseException) -> None:
 class SiblingFinder:
     """Finds the modules beside a user's file, but only when that file or one of them imports them.
 
-    With the folder in `sys.path`, a library's optional import, such as `msvcrt`, would execute a stranger's file in it.
+    With the directory in `sys.path`, a library's optional import, such as `msvcrt`, would execute a stranger's file in
+    it.
     """
 
-    def __init__(self, folder: Path, package: str) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, package: str) -> None:
+        self._directory = directory
         self._own_modules = {package}
 
     def find_spec(self, name: str, path: Sequence[str] | None, _target: ModuleType | None = None) -> ModuleSpec | None:
         if path is not None or _find_importer() not in self._own_modules:
             return None
-        spec = PathFinder.find_spec(name, [str(self._folder)])
+        spec = PathFinder.find_spec(name, [str(self._directory)])
         if spec is not None:
             self._own_modules.add(name)
         return spec
@@ -236,7 +237,7 @@ def _is_system(value: object) -> bool:
 
 
 def describe_error(file: Path, error: BaseException) -> str:
-    """Describe an error with the last line of the user's own code: in the file, or in a module in its folder."""
+    """Describe an error with the last line of the user's own code: in the file, or in a module in its directory."""
     place = str(file)
     for frame, line in traceback.walk_tb(error.__traceback__):
         if Path(frame.f_code.co_filename).parent == file.parent:
@@ -260,18 +261,18 @@ def _allowed_for_user() -> list[str]:
 
 
 def _list_path() -> Path:
-    return find_state_folder() / "splitbrain" / "system-files"
+    return find_state_directory() / "splitbrain" / "system-files"
 
 
-def find_state_folder() -> Path:
-    """Return the user's $XDG_STATE_HOME. It is never a relative path, as the current folder may be someone else's.
+def find_state_directory() -> Path:
+    """Return the user's $XDG_STATE_HOME. It is never a relative path, as the current directory may be someone else's.
 
     Raises:
-        FileNotFoundError: The user has no home folder.
+        FileNotFoundError: The user has no home directory.
     """
     state = Path(os.environ.get("XDG_STATE_HOME", ""))
     if not state.is_absolute():
         state = Path(os.path.expanduser("~/.local/state"))  # noqa: PTH111 - Path raises for a user without a home
     if not state.is_absolute():
-        raise FileNotFoundError("the user has no home folder")
+        raise FileNotFoundError("the user has no home directory")
     return state

@@ -8,7 +8,7 @@
 Events keep their indices, so an anomaly in a part needs no translation. Every part has all fault events.
 
 The file has no name, so the system removes it however the process ends. It is about as large as the history, and lies
-in the folder that TMPDIR names.
+in the directory that TMPDIR names.
 """
 
 from __future__ import annotations
@@ -177,5 +177,5 @@ def _explaining_errors() -> Iterator[None]:
     except OSError as error:
         raise StoreError(
             f"The parts of the history cannot be written to a temporary file: {error.strerror}."
-            " Set TMPDIR to a folder with room for the whole history."
+            " Set TMPDIR to a directory with room for the whole history."
         ) from error

@@ -3,7 +3,7 @@
     read_history(Path("store/latest"))                      a run directory: its history.jsonl
     read_history(Path("history.jsonl"))                     ours, or any file with one JSON operation per line
     read_history(Path("history.json"))                      a JSON array of operations
-    read_history(Path("history.edn"))                       Jepsen's; also its history.txt, jepsen.log or run folder
+    read_history(Path("history.edn"))                       Jepsen's; also its history.txt, jepsen.log or run directory
     read_history(Path("porcupine.html"))                    the page that Porcupine draws
 
 The format is detected from the content, and any of them may be compressed with gzip. `fields`
@@ -78,7 +78,7 @@ _HEADER_BYTES_MAX: Final = 4 << 20
 _START_BYTES: Final = 4096
 """How much of a file is used to detect its format."""
 _OWN_FIELDS: Final = ("version", "token", "applied")
-"""Fields that mean something else, if anything, in a run folder of Jepsen: its clients add what they like."""
+"""Fields that mean something else, if anything, in a run directory of Jepsen: its clients add what they like."""
 _TEXT_NAMES: Final = ("history.txt", "history.txt.gz", "jepsen.log", "jepsen.log.gz")
 """Where older or unfinished runs of Jepsen have their history."""
 _NO_PROCESSES: Final = "No event names its process, so each operation counts as a session of its own."
@@ -135,7 +135,7 @@ def read_history(
     Raises:
         HistoryError: The file is unreadable or malformed. The message names the file and the line.
     """
-    is_folder = find_run_folder(path) is not None
+    is_directory = find_run_directory(path) is not None
     path = find_history_file(path)
     changes = changes or {}
     try:
@@ -148,12 +148,12 @@ def read_history(
         raise HistoryError(f"{path}: no such file.") from error
     except OSError as error:
         raise HistoryError(f"{path}: the history cannot be read: {error.strerror}.") from error
-    ignored_fields = _OWN_FIELDS if is_folder else ()
+    ignored_fields = _OWN_FIELDS if is_directory else ()
     try:
         file = _parse(path, raw.removeprefix(_BOM), names, ignored_fields)
         return _build_history(file, override_header(path, file.header, changes), preferred)
     except _LineError as error:
-        if is_folder and path.is_symlink():  # a stranger's link may point to a secret, which must not be quoted
+        if is_directory and path.is_symlink():  # a stranger's link may point to a secret, which must not be quoted
             raise HistoryError(f"{path} is a link to a file that is no history from line {error.line} on.") from error
         raise HistoryError(f"{path}, line {error.line}: {error}.") from error
     except MalformedError as error:
@@ -245,10 +245,10 @@ def _read_long(path: Path, changes: Mapping[str, Any]) -> History | None:
     return None if is_jepsens(history.fault_events) else history
 
 
-# ── run folders ──────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── run directories ───────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def find_run_folder(path: Path) -> Path | None:
+def find_run_directory(path: Path) -> Path | None:
     """Return `path` if it is a directory, and its parent if it is the history of a run of Jepsen; else None."""
     if path.is_dir():
         return path
@@ -264,36 +264,36 @@ def find_history_file(path: Path) -> Path:
         return path
     files = _list_histories(path)
     if not files:
-        raise HistoryError(_describe_folder(path))
+        raise HistoryError(_describe_directory(path))
     # Jepsen writes its files at the end, so a run that was killed then may leave an empty one.
     return next((file for file in files if file.stat().st_size), files[0])
 
 
 def follow_latest(path: Path) -> Path:
-    """Return the run `latest` of a folder of runs. Any other path is returned unchanged."""
+    """Return the run `latest` of a directory of runs. Any other path is returned unchanged."""
     if path.is_dir() and not _list_histories(path) and _list_histories(path / "latest"):
         return path / "latest"
     return path
 
 
-def _list_histories(folder: Path) -> list[Path]:
-    return [folder / name for name in (*NAMES, *_TEXT_NAMES) if (folder / name).is_file()]
+def _list_histories(directory: Path) -> list[Path]:
+    return [directory / name for name in (*NAMES, *_TEXT_NAMES) if (directory / name).is_file()]
 
 
-def _describe_folder(path: Path) -> str:
-    """Say what a folder without a history has instead."""
+def _describe_directory(path: Path) -> str:
+    """Say what a directory without a history has instead."""
     try:
         inside = [*path.glob("*/"), *path.glob("*/*/")]
-        runs = [folder for folder in inside if not folder.is_symlink() and _list_histories(folder)]
+        runs = [directory for directory in inside if not directory.is_symlink() and _list_histories(directory)]
     except OSError:
         runs = []
     if runs:
         newest = max(runs, key=lambda run: run.name)  # runs are named by their time
-        return f"{path} is a folder of runs, not a run: name one, such as {newest}."
+        return f"{path} is a directory of runs, not a run: name one, such as {newest}."
     if (path / "test.jepsen").exists() or (path / "test.fressian").exists():
         return f"{path} has the run only in Jepsen's binary format, which is not read; wanted its history.edn."
     return (
-        f"{path} is a folder without a history: neither history.jsonl nor history.edn is in it, nor history.txt or"
+        f"{path} is a directory without a history: neither history.jsonl nor history.edn is in it, nor history.txt or"
         " jepsen.log."
     )
 

@@ -188,7 +188,7 @@ def add_store(parser: argparse.ArgumentParser | argparse._ArgumentGroup, default
         "--store",
         type=_store_path,
         default=default,
-        help="folder for results (default: $SPLITBRAIN_STORE, else ./store)",
+        help="directory for results (default: $SPLITBRAIN_STORE, else ./store)",
     )
 
 

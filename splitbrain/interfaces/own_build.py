@@ -1,7 +1,7 @@
 """The user's own build of a product, for `splitbrain run postgres@/opt/my-postgres`.
 
-A build is a folder. It has the same path on every node: `docker` copies it into the product's image, and `local` and
-`ssh` expect it there. What the folder lacks, such as Java, comes from the image or the machine.
+A build is a directory. It has the same path on every node: `docker` copies it into the product's image, and `local` and
+`ssh` expect it there. What the directory lacks, such as Java, comes from the image or the machine.
 """
 
 from __future__ import annotations
@@ -14,62 +14,62 @@ from typing import Final
 
 from splitbrain.base.errors import PlanError
 
-PROGRAM_FOLDERS: Final = ("bin", "sbin", ".")
-JAR_FOLDERS: Final = ("lib", "libs", ".")
+PROGRAM_DIRECTORIES: Final = ("bin", "sbin", ".")
+JAR_DIRECTORIES: Final = ("lib", "libs", ".")
 SPECIAL_CHARACTERS: Final = ":*?[{$"
 """These have a meaning in a search path. The build would not be found there, and the installed product would run."""
 
 
-def names_folder(version: str) -> bool:
-    """Whether what follows "@" is the folder of a build, and not a version."""
+def names_directory(version: str) -> bool:
+    """Whether what follows "@" is the directory of a build, and not a version."""
     return "/" in version or version in (".", "..")
 
 
 def make_absolute(system: str) -> str:
-    """Return the name of a system as a plan keeps it, so that it means the same in every folder.
+    """Return the name of a system as a plan keeps it, so that it means the same in every directory.
 
     >>> make_absolute("etcd@/src/etcd/../etcd/"), make_absolute("etcd@3.5")
     ('etcd@/src/etcd', 'etcd@3.5')
     """
     product, _, version = system.partition("@")
-    if not names_folder(version):
+    if not names_directory(version):
         return system
     return f"{product}@{os.path.realpath(os.path.expanduser(version))}"  # noqa: PTH111 - Path raises for an unknown user
 
 
 @dataclass(frozen=True)
 class OwnBuild:
-    """A folder with a product's programs or jars.
+    """A directory with a product's programs or jars.
 
     Attributes:
-        folder: Its absolute path. It need not exist: a stored run must open after its build is gone.
+        directory: Its absolute path. It need not exist: a stored run must open after its build is gone.
 
     Raises:
         PlanError: The path cannot be part of a search path.
     """
 
-    folder: Path
+    directory: Path
 
     def __post_init__(self) -> None:
         for character in SPECIAL_CHARACTERS:
-            if character in str(self.folder):
-                raise PlanError(f"The path of a build cannot contain {character!r}: rename or move {self.folder}.")
+            if character in str(self.directory):
+                raise PlanError(f"The path of a build cannot contain {character!r}: rename or move {self.directory}.")
 
     @property
     def search_path(self) -> list[str]:
-        """The folders that may hold its programs."""
-        return [str(self.folder / name) for name in PROGRAM_FOLDERS]
+        """The directories that may hold its programs."""
+        return [str(self.directory / name) for name in PROGRAM_DIRECTORIES]
 
     @property
     def class_path(self) -> list[str]:
         """Its jars, as entries of Java's class path."""
-        return [str(self.folder / name / "*") for name in JAR_FOLDERS]
+        return [str(self.directory / name / "*") for name in JAR_DIRECTORIES]
 
     def locate(self, product: str, executables: Sequence[str]) -> list[str]:
         """Return what a node needs to run this build, given what it needs to run an installed product.
 
-        The first entry is the server, as a path in the build even if it is not there. Otherwise an empty folder would
-        test the installed product without a word.
+        The first entry is the server, as a path in the build even if it is not there. Otherwise an empty directory
+        would test the installed product without a word.
 
         Args:
             executables: As `System.executables`. The server is the jar if there is one, and else the first of them that
@@ -77,25 +77,25 @@ class OwnBuild:
         """
         programs = [name for name in executables if not name.endswith(".jar")]
         if len(programs) < len(executables):
-            return [self._find([f"{product}*.jar"], JAR_FOLDERS), *programs]
+            return [self._find([f"{product}*.jar"], JAR_DIRECTORIES), *programs]
         names = [name for name in programs if "/" not in name]
-        return [self._find(names or [product], PROGRAM_FOLDERS), *programs]
+        return [self._find(names or [product], PROGRAM_DIRECTORIES), *programs]
 
     def describe_lack(self, product: str, server: str) -> str:
         """Say that the first entry of `locate` is missing, or may not be executed."""
         noun = "" if server.endswith(".jar") else "executable "
-        return f"{self.folder} is no build of {product}: there is no {noun}{server}"
+        return f"{self.directory} is no build of {product}: there is no {noun}{server}"
 
     def find_outside(self, server: str) -> Path | None:
-        """Return where the server really is, if a symbolic link leads out of the folder."""
+        """Return where the server really is, if a symbolic link leads out of the directory."""
         target = Path(server).resolve()
-        return None if target.is_relative_to(self.folder.resolve()) else target
+        return None if target.is_relative_to(self.directory.resolve()) else target
 
-    def _find(self, patterns: Sequence[str], subfolders: Sequence[str]) -> str:
+    def _find(self, patterns: Sequence[str], subdirectories: Sequence[str]) -> str:
         """Return the first file that matches, or else where the first pattern is expected."""
         for pattern in patterns:
-            for subfolder in subfolders:
-                for path in sorted((self.folder / subfolder).glob(pattern)):
+            for subdirectory in subdirectories:
+                for path in sorted((self.directory / subdirectory).glob(pattern)):
                     if path.is_file():
                         return str(path)
-        return str(self.folder / subfolders[0] / patterns[0])
+        return str(self.directory / subdirectories[0] / patterns[0])

@@ -30,7 +30,7 @@ class Start:
             runs, and every program of the node sees them.
         before: Commands that run to completion first: initdb, pg_basebackup, format.
         environment: Variables of the program and of the commands before it.
-        user: Who runs all of these; "" means root. The data folder and the files belong to the user of the node's
+        user: Who runs all of these; "" means root. The data directory and the files belong to the user of the node's
             first program. A harness that is not root runs local processes as its own user.
         shared_memory_mib: Size of /dev/shm in a container.
         working_directory: "" means the image's own, and `Node.files` where there is no image.
@@ -107,8 +107,8 @@ class Node(Protocol):
         name: "n1", "n2", ...
         host: The address on which its programs listen, and at which other nodes and clients reach them.
         ports: Port numbers by name; "client" is always there. Where nodes share a host, their ports differ.
-        data: The folder where the server keeps its data.
-        files: The folder that holds the files of `Start.files`.
+        data: The directory where the server keeps its data.
+        files: The directory that holds the files of `Start.files`.
         has_data: Whether an earlier start left something in `data`.
         members: The cluster that it belongs to.
     """
@@ -130,7 +130,7 @@ class Node(Protocol):
         ...
 
     async def restart(self, *, wipe: bool = False) -> None:
-        """Kill all programs and start them again. `wipe` empties the data folder in between."""
+        """Kill all programs and start them again. `wipe` empties the data directory in between."""
         ...
 
     async def kill(self) -> None:

@@ -126,7 +126,7 @@ class MayMissPrograms(Protocol):
 
 
 class Files(Protocol):
-    """Fault interface: the calls that real servers make on their data folders (`FILE_CALLS` of `plan.script`)."""
+    """Fault interface: the calls that real servers make on their data directories (`FILE_CALLS` of `plan.script`)."""
 
     async def watch(self, node: str, points: Mapping[int, Trigger]) -> Sequence[int]:
         """Arm exactly these crash points, by their numbers, and wait up to a second for a thread to reach one.
@@ -291,7 +291,7 @@ class BreaksDisks(Disks, Protocol):
         """Damage a file permanently, and return a description.
 
         Args:
-            path: A glob pattern in the node's data folder.
+            path: A glob pattern in the node's data directory.
             kind: "truncate" or "bitflip".
             amount: How many bytes to damage.
             seed: Picks the file and the offset.
@@ -324,7 +324,7 @@ class TearsWrites(Protocol):
     """On `disks`: a real file system, whose own power failure (`power_off`) is kinder than POSIX demands."""
 
     def watch_names(self) -> None:
-        """From now on, a power failure may undo the changes of a folder that was not synced. Idempotent."""
+        """From now on, a power failure may undo the changes of a directory that was not synced. Idempotent."""
 
     async def hold_at_sync(self, node: str) -> None:
         """Wait briefly until the server is about to sync, and keep it there. The power must fail next."""
@@ -338,7 +338,7 @@ class FindsUsedFiles(Protocol):
     """On `disks`: evidence that a disk fault touches what the server uses."""
 
     async def used_files(self, node: str) -> Sequence[str]:
-        """List the non-empty files that the server has open or has written, relative to its data folder."""
+        """List the non-empty files that the server has open or has written, relative to its data directory."""
 
 
 @runtime_checkable
@@ -456,8 +456,8 @@ class Cluster:
     async def undo_faults(self) -> None:
         """If the cluster outlives the run, undo all that was done through its fault interfaces, without evidence."""
 
-    async def collect_logs(self, folder: Path) -> None:
-        """Write every node's logs to `folder/<node>/`. For an unreachable node, write a note instead of raising."""
+    async def collect_logs(self, directory: Path) -> None:
+        """Write every node's logs to `directory/<node>/`. For an unreachable node, write a note instead of raising."""
         raise NotImplementedError
 
     async def exited(self, node: str) -> str | None:

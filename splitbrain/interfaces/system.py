@@ -31,7 +31,7 @@ from splitbrain.base.errors import PlanError, SetupError, suggest_name
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.servers import SERVER
 from splitbrain.interfaces.lifecycle import Lifecycle
-from splitbrain.interfaces.own_build import OwnBuild, names_folder
+from splitbrain.interfaces.own_build import OwnBuild, names_directory
 from splitbrain.interfaces.product_protocol import (
     Digest,
     Members,
@@ -73,8 +73,8 @@ class Recipe:
     Attributes:
         dockerfile: Text of the Dockerfile; `ARG BASE` is a Debian. A change rebuilds the image.
         files: Further files of the build context, by name. A change rebuilds the image, too.
-        fetch: Downloads more files into the build context. It gets that folder, and the engine's processor by Docker's
-            name: "amd64" or "arm64". It is called only when the image is built.
+        fetch: Downloads more files into the build context. It gets that directory, and the engine's processor by
+            Docker's name: "amd64" or "arm64". It is called only when the image is built.
     """
 
     dockerfile: str
@@ -108,7 +108,7 @@ class System:
         extra_ports: Ports without a name that this machine connects to. A tunnel forwards them under their own numbers.
         programs: The names of the programs that each node runs, in the order in which they start.
         executables: What must be installed for local and ssh: names on PATH, or absolute paths, which may be globs.
-        search_path: Folders that local and ssh search before PATH. They may be globs, and `{version}` is filled in.
+        search_path: Directories that local and ssh search before PATH. They may be globs, and `{version}` is filled in.
         lifecycle: How long it may take to start, recover and stop, which exits are normal, and what its logs mean.
         uses_libc_clock: Whether all its programs ask the C library for the time, which those in Go do not. If not,
             clock faults are impossible with libfaketime. Each run checks this as well, once the servers run.
@@ -121,8 +121,8 @@ class System:
             names that node, for the target "lease-holder".
         events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
             Triggers wait for them, and reports show them (`reports/counterexample/logs.py`).
-        kept_folders: Folders below `Node.data` that a run keeps beside the node's logs. Copying needs the programs
-            sh, test, find, wc, dd and base64 on the node. They are not searched for crashes.
+        kept_directories: Directories below `Node.data` that a run keeps beside the node's logs. Copying needs the
+            programs sh, test, find, wc, dd and base64 on the node. They are not searched for crashes.
         options: The system's own options.
         varies: The values that `splitbrain hunt` tries for some of these options, by name; the strongest promise first.
         operations: The `f` values that its clients understand; a family sets this. It may also list `LARGE_VALUE`
@@ -139,9 +139,9 @@ class System:
         nodes: The default number of nodes. A hunt may try others, unless `defaults` names a number.
         defaults: Fields of a plan for which the usual default does not suit this system, such as the workload.
             The usual environment is the simulation if the system has `program`, and else docker.
-        requested_version: What the user wrote after "@"; "" if nothing, or a folder.
-        own_build: The folder that the user wrote after "@", if any. `search_path` and `executables` then lead there, so
-            only a product that starts from jars has to look at this.
+        requested_version: What the user wrote after "@"; "" if nothing, or a directory.
+        own_build: The directory that the user wrote after "@", if any. `search_path` and `executables` then lead there,
+            so only a product that starts from jars has to look at this.
         given_clients: The clients that `--client` has put in the place of its own; None if there are none.
     """
 
@@ -168,7 +168,7 @@ class System:
     has_shards: bool = False
     has_lease: bool = False
     events: Mapping[str, str] = EMPTY
-    kept_folders: Sequence[str] = ()
+    kept_directories: Sequence[str] = ()
     options: tuple[Option, ...] = ()
     varies: Mapping[str, Sequence[Setting]] = EMPTY
     operations: frozenset[str] = frozenset()
@@ -320,14 +320,14 @@ class System:
     def at(self, version: str) -> Self:
         """Return a copy for another version: the newest known one with this prefix, or else exactly this one.
 
-        The path of a folder stands for the user's own build.
+        The path of a directory stands for the user's own build.
 
         Raises:
             PlanError: The version is unknown or too old, or its name does not say which one runs, as "latest" or "7".
         """
         if not self.versions and not self.image:
             raise PlanError(f"The system {self.name!r} has no versions to choose from.")
-        if names_folder(version):
+        if names_directory(version):
             return self._at_own_build(OwnBuild(Path(version).absolute()))
         if version not in self.versions:
             version = re.sub(r"^v(?=\d)", "", version)

@@ -323,7 +323,7 @@ def read_fields(path: Path) -> dict[str, Any]:
     if path.suffix == ".toml" and fields.get("on") == "compose":
         options = fields.setdefault("options", {})
         name = str(options.get("compose_file", COMPOSE_FILES[0]))
-        # If there is no such file beside the plan, its name counts from the current folder.
+        # If there is no such file beside the plan, its name counts from the current directory.
         options["compose_file"] = str(find_compose_file(path.parent / name) or name)
     return fields
 
@@ -341,7 +341,7 @@ def _refuse_lists_in_options(fields: Fields, path: Path) -> None:
 
 
 def find_compose_file(named: Path = Path(COMPOSE_FILES[0])) -> Path | None:
-    """Return the file if it exists. Else, for a usual name, return the one that Compose would read in its folder."""
+    """Return the file if it exists. Else, for a usual name, return the one that Compose would read in its directory."""
     others = [named.with_name(name) for name in COMPOSE_FILES] if named.name in COMPOSE_FILES else []
     return next((file for file in (named, *others) if file.is_file()), None)
 

@@ -144,7 +144,7 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
         node: Where it must happen: a node's name, "leader", or "" for any node.
         count: Fire on the nth matching event from the fault's `at_s` on (1 = first).
         delay_s: Seconds between that event and the fault.
-        file: For a disk event: the file, relative to the data folder; "" for any. "#" stands for a number, and "*"
+        file: For a disk event: the file, relative to the data directory; "" for any. "#" stands for a number, and "*"
             for any text. For a rename, this is the new name.
         when: For a disk event: whether the fault strikes before or after the call.
         phase: Only events of a node in this phase count: "start", "serving", "catch-up", or the kind of a fault that is
@@ -208,7 +208,7 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
             moment = "at"
         if not self.is_file_call:
             return f'{moment} the event "{self.event}"{phase}'
-        special_names = {"": "a file of a new name" if self.only_new else "a file", ".": "the data folder"}
+        special_names = {"": "a file of a new name" if self.only_new else "a file", ".": "the data directory"}
         file = special_names.get(self.file, f"`{self.file}`")
         return f"{moment} {file} is {FILE_CALLS[self.event]}{phase}"
 

@@ -175,9 +175,9 @@ def encode_facts(kinds: Mapping[str, FaultFacts]) -> bytes:
     return msgspec.json.format(msgspec.json.encode(kinds), indent=1) + b"\n"
 
 
-def read_facts(folder: Path) -> dict[str, FaultFacts]:
+def read_facts(directory: Path) -> dict[str, FaultFacts]:
     """Read the facts in a run directory, by kind; {} if the file is missing, damaged or a link."""
-    file = folder / FAULTS_FILE
+    file = directory / FAULTS_FILE
     try:
         if file.is_symlink() or not file.is_file():
             return {}
@@ -186,16 +186,16 @@ def read_facts(folder: Path) -> dict[str, FaultFacts]:
         return {}
 
 
-def require_facts(folder: Path, kinds: Iterable[str]) -> None:
+def require_facts(directory: Path, kinds: Iterable[str]) -> None:
     """Refuse to judge a run without the facts of its faults. What they excuse would count as a violation.
 
     Raises:
         UsageError: Neither the run directory nor the registry has the facts of one of these kinds.
     """
-    stored = read_facts(folder)
+    stored = read_facts(directory)
     for kind in kinds:
         if find_facts(kind, stored) is UNKNOWN:
-            file = folder / FAULTS_FILE
+            file = directory / FAULTS_FILE
             state = "damaged" if file.exists() else "missing"
             raise UsageError(
                 f"{file} is {state}, and the fault {kind!r} is not installed, so the run cannot be judged."

@@ -217,7 +217,8 @@ class Result(msgspec.Struct, frozen=True):
         interrupted: Whether a user ended the run early.
         truncated: A sentence when the history was cut off, the run was interrupted, or the system didn't recover before
             the final reads; else "".
-        notes: Sentences on how a file was read: its ignored fields, or the verdict and the settings of its run folder.
+        notes: Sentences on how a file was read: its ignored fields, or the verdict and the settings of its run
+            directory.
     """
 
     outcome: Outcome

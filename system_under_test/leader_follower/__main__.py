@@ -26,12 +26,12 @@ from .server.wal import CorruptLog
 
 
 class RealMachine:
-    """Implements `Machine` on this computer: files go into one folder, and the log goes to standard error."""
+    """Implements `Machine` on this computer: files go into one directory, and the log goes to standard error."""
 
-    def __init__(self, name: str, folder: Path) -> None:
+    def __init__(self, name: str, directory: Path) -> None:
         self.name = name
-        folder.mkdir(parents=True, exist_ok=True)
-        self.disk = RealDisk(folder)
+        directory.mkdir(parents=True, exist_ok=True)
+        self.disk = RealDisk(directory)
         self.random: Random = Streams(int.from_bytes(os.urandom(8), "big")).stream(name)
 
     def monotonic_ns(self) -> int:
@@ -64,7 +64,7 @@ def _build_parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--node", required=True, help="this node's name")
     parser.add_argument("--peers", required=True, help="the whole cluster: NODE=HOST:PORT,...")
-    parser.add_argument("--data", required=True, type=Path, help="folder for log and hard state")
+    parser.add_argument("--data", required=True, type=Path, help="directory for log and hard state")
     for field in dataclasses.fields(Configuration):
         if field.name in ("name", "nodes"):
             continue

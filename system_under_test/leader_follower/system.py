@@ -27,7 +27,7 @@ from .server.server import serve
 STATUS_TIMEOUT_S = 0.25
 CHANGE_TIMEOUT_S = 5.0
 POLL_S = 0.05
-DATA_FOLDER = "/var/lib/splitbrain"
+DATA_DIRECTORY = "/var/lib/splitbrain"
 PORTS = {"client": 7000}
 IMPORTED_MODULES = (
     "base",
@@ -116,7 +116,7 @@ class LeaderFollower(System):
     options = OPTIONS
     varies = MappingProxyType({"snapshot_entries": (20, 0)})
     ports = PORTS
-    data = DATA_FOLDER
+    data = DATA_DIRECTORY
     executables = ("python3",)
     search_path = (str(Path(sys.executable).parent),)  # on this machine, the Python of the harness is new enough
     nodes = 5
@@ -234,11 +234,11 @@ class LeaderFollower(System):
 
     def files(self) -> Mapping[str, bytes | Path]:
         """Return the files that a node needs, by their path on the node."""
-        folder = Path(__file__).parent
+        directory = Path(__file__).parent
         files: dict[str, bytes | Path] = {"splitbrain/__init__.py": b""}
-        for path in sorted(folder.rglob("*.py")):
+        for path in sorted(directory.rglob("*.py")):
             if path.name not in CLIENT_FILES:
-                files[f"splitbrain/system_under_test/leader_follower/{path.relative_to(folder)}"] = path
+                files[f"splitbrain/system_under_test/leader_follower/{path.relative_to(directory)}"] = path
         for name in IMPORTED_MODULES:
             source = Path(inspect.getfile(import_module(f"splitbrain.{name}")))
             ending = "/__init__.py" if source.name == "__init__.py" else ".py"

@@ -11,7 +11,7 @@ STORE = RunConfiguration("store", "register", "sim")
 
 
 def make_run(store: Path, day: int, anomaly: str = "lost-write", size: int = 1000) -> Record:
-    """A judged run of one day of October, with files, a folder, and a link that leads out of it."""
+    """A judged run of one day of October, with files, a directory, and a link that leads out of it."""
     record = Record(
         run=f"store-register/202010{day:02}T020000-00000{day % 10}",
         at=f"2020-10-{day:02}T02:00:00+00:00",
@@ -19,10 +19,10 @@ def make_run(store: Path, day: int, anomaly: str = "lost-write", size: int = 100
         outcome="violation",
         findings=(RecordedAnomaly(anomaly, "Acknowledged writes were lost"),),
     )
-    folder = store / record.run
-    (folder / "nodes/n1").mkdir(parents=True)
-    (folder / "nodes/n1/server.log").write_text("x" * size)
-    (folder / "plan.json").write_text("{}")
-    (folder / "outside").symlink_to(store.parent / "precious")
+    directory = store / record.run
+    (directory / "nodes/n1").mkdir(parents=True)
+    (directory / "nodes/n1/server.log").write_text("x" * size)
+    (directory / "plan.json").write_text("{}")
+    (directory / "outside").symlink_to(store.parent / "precious")
     index.add(store, [record])
     return record

@@ -36,9 +36,9 @@ OPERATIONS = 6000
 SCRIPT_AT_S = 21.3
 
 
-def page_of(folder: Path, history: History, result: Result) -> Path:
+def page_of(directory: Path, history: History, result: Result) -> Path:
     """Store a run, write its reports, and return the path of its page."""
-    run = write_run(folder, history, result)
+    run = write_run(directory, history, result)
     run.log("history", clock_ns=0)  # the wall-clock time at which the history began
     keep.write_reports(run, result)
     return run.report_path
@@ -187,10 +187,10 @@ def two_anomalies(history: History, invocations: list[int]) -> list[Anomaly]:
 Violation = tuple[Path, History, list[Anomaly]]
 
 
-def violation_in(folder: Path, operations: int, processes: int) -> Violation:
+def violation_in(directory: Path, operations: int, processes: int) -> Violation:
     """The page of a busy run with two anomalies: (page, history, anomalies)."""
     script_at_ns = int(SCRIPT_AT_S * SECOND)
     history, invocations = spliced(busy_history(operations, processes=processes), stale_history(), script_at_ns)
     anomalies = two_anomalies(history, invocations)
     plan = msgspec.to_builtins(Plan(on="docker", seed=8842, nemesis=("partition", "kill", "pause")))
-    return page_of(folder, history, result_of(history, anomalies, plan=plan)), history, anomalies
+    return page_of(directory, history, result_of(history, anomalies, plan=plan)), history, anomalies

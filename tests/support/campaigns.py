@@ -20,7 +20,7 @@ from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.executors import Workers
 from splitbrain.harness.campaigns.runner import Campaign
 from splitbrain.harness.campaigns.worker import HardLimit
-from splitbrain.harness.runs.execute import scratch_folder
+from splitbrain.harness.runs.execute import scratch_directory
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.plan import Plan
 
@@ -32,7 +32,7 @@ def make_here(case: Case[Any], store: Path | None = None) -> CaseResult[Any]:
     if store is not None and case.is_always_kept:
         run = create_run(store, case.plan)
         return replace(case.make(WorkerContext(run, Observer())), run=run)
-    with scratch_folder() as scratch:
+    with scratch_directory() as scratch:
         return case.make(WorkerContext(create_run(scratch, case.plan), Observer()))
 
 

@@ -24,12 +24,12 @@ RUN_ELSEWHERE = {
 }
 
 
-def run(command: Command, folder: Path, environment: dict[str, str]) -> None:
+def run(command: Command, directory: Path, environment: dict[str, str]) -> None:
     if (" ".join(command.words), command.exit_code) in RUN_ELSEWHERE:
         return
     done = subprocess.run(
         [*SPLITBRAIN, *command.words[1:]],
-        cwd=folder,
+        cwd=directory,
         env=environment,
         stdin=subprocess.DEVNULL,
         capture_output=True,

@@ -20,4 +20,4 @@ control = "{control}"
 
 
 def write_entry(run: str = "unsafe", control: str = "safe") -> None:
-    (entries.FOLDER / "practice.toml").write_text(ENTRY.format(run=run, control=control))
+    (entries.DIRECTORY / "practice.toml").write_text(ENTRY.format(run=run, control=control))

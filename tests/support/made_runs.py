@@ -237,9 +237,9 @@ def result_of(
     return Result(**{**defaults, **more})
 
 
-def write_run(folder: Path, history: History, result: Result) -> Run:
+def write_run(directory: Path, history: History, result: Result) -> Run:
     """A run directory with plan, history and verdict, as a run leaves it."""
-    run = Run(folder)
+    run = Run(directory)
     run.write(FORMAT_FILE, str(FORMAT).encode())
     run.write("plan.json", msgspec.json.encode(result.plan))
     lines = [msgspec.json.encode(history.header), *(msgspec.json.encode(op) for op in history.events)]

@@ -15,7 +15,7 @@ from typing import Any
 from splitbrain.base.errors import RemoteError
 from splitbrain.harness.environments.linux.control import Control
 from splitbrain.harness.environments.linux.network import SHOW_ADDRESSES
-from splitbrain.harness.environments.linux.node_image import CHAIN, CONNECT, HEARD_FOLDER, TELL_LINKS
+from splitbrain.harness.environments.linux.node_image import CHAIN, CONNECT, HEARD_DIRECTORY, TELL_LINKS
 from splitbrain.harness.environments.linux.rules import SAVE
 from splitbrain.harness.environments.ssh.node import SERVER
 from splitbrain.harness.environments.ssh_connection import CompletedCommand
@@ -159,11 +159,11 @@ class MemoryRemote:
         elif words[:2] == ["ls", "-A"]:
             pass
         elif words[:2] == ["test", "-e"]:
-            heard = words[2].removeprefix(f"{HEARD_FOLDER}/") in self.nodes.heard[self.name]
+            heard = words[2].removeprefix(f"{HEARD_DIRECTORY}/") in self.nodes.heard[self.name]
             if not heard:
                 return CompletedCommand(status=1, output="", errors="")
         elif words[:2] == ["rm", "--force"]:
-            self.nodes.heard[self.name].remove(words[2].removeprefix(f"{HEARD_FOLDER}/"))
+            self.nodes.heard[self.name].remove(words[2].removeprefix(f"{HEARD_DIRECTORY}/"))
         else:
             return CompletedCommand(status=127, output="", errors=f"{words[0]}: not found")
         return _succeed("")

@@ -28,9 +28,9 @@ DAMAGED_STORE = {"nemesis": ["corrupt"], "target": "all", "seed": 1, "rate": 40.
 """A run in which a correct server refuses its damaged file, and exits."""
 
 
-def register_again(name: str, second_name: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def register_again(name: str, second_name: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Register a fault under a second name too, with the same random draws."""
-    file = folder / "renamed.py"
+    file = directory / "renamed.py"
     file.write_text(
         f"from splitbrain.base import registry\nFAULTS = {{{second_name!r}: registry.load('faults', {name!r})}}"
     )
@@ -39,27 +39,27 @@ def register_again(name: str, second_name: str, folder: Path, monkeypatch: pytes
     monkeypatch.setattr(Streams, "stream", lambda self, label: open_stream(self, label.replace(second_name, name)))
 
 
-def compare_runs(name: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def compare_runs(name: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Assert that simulated runs with a fault and with its second name are equal, apart from the name."""
     second_name = _disguise(name)
-    register_again(name, second_name, folder, monkeypatch)
+    register_again(name, second_name, directory, monkeypatch)
     outputs = []
     for kind in (name, second_name):
         target = "all" if name == "corrupt" else "leader"  # only one node may be damaged
         fields = {**WEAK_STORE, "nemesis": [kind], "target": target, "interval_s": 0.5, "duration_s": 1.0}
-        finished = execute(resolve(fields), folder / kind)
+        finished = execute(resolve(fields), directory / kind)
         assert any(fault.kind == kind for fault in finished.result.faults)
         outputs.append(_describe(finished.run, finished.result).replace(second_name, name))
     _assert_equal(*outputs)
 
 
-def compare_judgements(name: str, damaged_run: Path, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def compare_judgements(name: str, damaged_run: Path, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The same for a fault that the simulation cannot inject: it takes the place of `corrupt` in a recorded run."""
     second_name = _disguise(name)
-    register_again(name, second_name, folder, monkeypatch)
+    register_again(name, second_name, directory, monkeypatch)
     outputs = []
     for kind in (name, second_name):
-        run = Run(shutil.copytree(damaged_run, folder / kind, ignore=shutil.ignore_patterns(FAULTS_FILE)))
+        run = Run(shutil.copytree(damaged_run, directory / kind, ignore=shutil.ignore_patterns(FAULTS_FILE)))
         for file in (run.history_path, run.file("plan.json")):
             file.write_text(file.read_text().replace("corrupt", kind))
         _, result = read_and_judge(resolve_stored(run), run.path)
@@ -68,11 +68,11 @@ def compare_judgements(name: str, damaged_run: Path, folder: Path, monkeypatch: 
     _assert_equal(*outputs)
 
 
-def record_damaged_run(folder: Path) -> Path:
-    """Record DAMAGED_STORE in a folder, with its plan."""
-    finished = execute(resolve(DAMAGED_STORE), folder)
+def record_damaged_run(directory: Path) -> Path:
+    """Record DAMAGED_STORE in a directory, with its plan."""
+    finished = execute(resolve(DAMAGED_STORE), directory)
     finished.run.write_plan(finished.plan)
-    return folder
+    return directory
 
 
 def _assert_equal(original: str, renamed: str) -> None:

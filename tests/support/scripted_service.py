@@ -175,10 +175,10 @@ class _Cluster(Cluster):
                 exits.append(ServerExit(node=node, code=75, last_lines="", is_normal=True, **times))
         return exits
 
-    async def collect_logs(self, folder):
+    async def collect_logs(self, directory):
         for node in NODES:
-            (folder / node).mkdir(parents=True)
-            (folder / node / "server.log").write_text("ready\n")
+            (directory / node).mkdir(parents=True)
+            (directory / node / "server.log").write_text("ready\n")
 
 
 class _Environment(Environment):

@@ -47,10 +47,10 @@ class Machines:
 
 
 @contextmanager
-def somebodys_machines(folder: Path, nodes: Sequence[str]) -> Iterator[Machines]:
-    """Run one sshd container per node. The key and known_hosts are written to `folder`."""
+def somebodys_machines(directory: Path, nodes: Sequence[str]) -> Iterator[Machines]:
+    """Run one sshd container per node. The key and known_hosts are written to `directory`."""
     key = paramiko.ECDSAKey.generate()
-    key.write_private_key_file(str(folder / "key"))
+    key.write_private_key_file(str(directory / "key"))
     with connect() as client:
         image = build_node_image(client, None, lambda: False)
     network = f"sshd-test-{os.getpid()}-{len(nodes)}"
@@ -62,11 +62,11 @@ def somebodys_machines(folder: Path, nodes: Sequence[str]) -> Iterator[Machines]
             engine(*words, "--entrypoint", "sh", image, "-c", BOOT, "sh", f"{key.get_name()} {key.get_base64()}")
         template = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
         addresses = {node: engine("inspect", "--format", template, name).strip() for node, name in names.items()}
-        known_hosts = folder / "known_hosts"
+        known_hosts = directory / "known_hosts"
         known_hosts.write_text("".join(f"{addresses[node]} {read_host_key(name)}" for node, name in names.items()))
         options = {
             "machines": ",".join(f"root@{address}" for address in addresses.values()),
-            "ssh_key": str(folder / "key"),
+            "ssh_key": str(directory / "key"),
             "known_hosts": str(known_hosts),
         }
         yield Machines(names=names, addresses=addresses, options=options)

@@ -32,7 +32,7 @@ while True:
             "sizes": {path.name: path.stat().st_size for path in pathlib.Path(data).iterdir()},
             "uid": os.geteuid(),
             "greeting": os.environ.get("GREETING"),
-            "folder": os.getcwd(),
+            "directory": os.getcwd(),
         }
         try:
             connection.sendall(json.dumps(facts).encode())

@@ -17,11 +17,11 @@ PATH = {**os.environ, "PATH": f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"}
 
 
 class Volume:
-    """A mounted ext4 file system below `folder`."""
+    """A mounted ext4 file system below `directory`."""
 
-    def __init__(self, folder):
-        self.image = folder / "image"
-        self.root = folder / "mounted"
+    def __init__(self, directory):
+        self.image = directory / "image"
+        self.root = directory / "mounted"
         self.root.mkdir()
         with self.image.open("wb") as file:
             file.truncate(32 << 20)
@@ -53,9 +53,9 @@ class Volume:
 
 
 @contextlib.contextmanager
-def ext4_volume(folder: Path):
+def ext4_volume(directory: Path):
     """A volume, unmounted in any case."""
-    volume = Volume(folder)
+    volume = Volume(directory)
     try:
         yield volume
     finally:

@@ -15,7 +15,7 @@ inputs:
     description: How much of earlier nights to keep, such as 30d, 500 or 2GB. Findings are remembered beyond that.
     default: 500MB
   store-url:
-    description: Where a later step publishes the folder `store`. Each finding then links to its page.
+    description: Where a later step publishes the directory `store`. Each finding then links to its page.
     default: ""
 
 runs:

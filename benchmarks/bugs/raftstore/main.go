@@ -1,6 +1,6 @@
 // Raftstore is a small key-value store on hashicorp/raft, with mistakes that can be switched on: see ../README.md.
 //
-//	raftstore serve [--mistake NAME] [--reads session] [--data FOLDER] NODE PEERS
+//	raftstore serve [--mistake NAME] [--reads session] [--data DIRECTORY] NODE PEERS
 //	raftstore client [--mistake NAME] [--reads session] [--operations read,write]
 //	raftstore leader HOST:PORT
 //
@@ -34,7 +34,7 @@ const (
 	readDuringRecovery = "read-during-recovery"
 	tokenForgotten     = "token-forgotten"
 	tornTailFatal      = "torn-tail-fatal"
-	folderNotSynced    = "folder-not-synced"
+	directoryNotSynced    = "directory-not-synced"
 	writeErrorIgnored  = "write-error-ignored"
 	snapshotMerged     = "snapshot-merged"
 	longLineEndsLog    = "long-line-ends-log"
@@ -46,14 +46,14 @@ const (
 var mistakes = []string{
 	unconfirmedRead, readBeforeBarrier, wallClockLease, ackByPosition, unknownAsFailure, blindRetry, termNotSaved,
 	voteIgnoresLog, liveSnapshot, snapshotSkipped, indexSavedFirst, logNotSynced, snapshotNotSynced, readDuringRecovery,
-	tokenForgotten, tornTailFatal, folderNotSynced, writeErrorIgnored, snapshotMerged, longLineEndsLog, loneNodeSavesLate,
+	tokenForgotten, tornTailFatal, directoryNotSynced, writeErrorIgnored, snapshotMerged, longLineEndsLog, loneNodeSavesLate,
 	logEmptiedAtStart, emptyFileFatal,
 }
 
 var (
 	mistake = flag.String("mistake", "", "the mistake to switch on; none by default")
 	reads   = flag.String("reads", "linearizable", "what reads promise: linearizable or session")
-	data    = flag.String("data", "", "the data folder; without it, data is kept only in memory")
+	data    = flag.String("data", "", "the data directory; without it, data is kept only in memory")
 	offered = flag.String("operations", "read,write,cas,delete,txn,large-value", "the operations that the client offers")
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The files of a data folder.
+// The files of a data directory.
 const (
 	logFile      = "log" // one entry per line
 	voteFile     = "vote"
@@ -23,12 +23,12 @@ const (
 	snapshotFile = "snapshot-%d-%d" // term, index
 )
 
-// A storage keeps Raft's log, vote and newest snapshot in memory, and in a folder if it has one.
+// A storage keeps Raft's log, vote and newest snapshot in memory, and in a directory if it has one.
 // A change is on the disk before its method returns.
 type storage struct {
 	*raft.InmemStore // the log
 
-	folder         string
+	directory         string
 	appliedAtStart uint64
 	// unsaved has the entries that a node without peers has yet to write. It is nil without that mistake.
 	unsaved chan []byte
@@ -41,10 +41,10 @@ type storage struct {
 	snapshotData []byte
 }
 
-// openStorage recovers what the folder holds. The members of a cluster with folders never change.
-func openStorage(folder string, members raft.Configuration) *storage {
-	s := &storage{InmemStore: raft.NewInmemStore(), folder: folder, vote: map[string][]byte{}}
-	if folder == "" {
+// openStorage recovers what the directory holds. The members of a cluster with directories never change.
+func openStorage(directory string, members raft.Configuration) *storage {
+	s := &storage{InmemStore: raft.NewInmemStore(), directory: directory, vote: map[string][]byte{}}
+	if directory == "" {
 		return s
 	}
 	if content := s.readFile(voteFile); content != nil {
@@ -61,7 +61,7 @@ func openStorage(folder string, members raft.Configuration) *storage {
 		first := raft.Log{Index: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(members)}
 		must(s.InmemStore.StoreLog(&first))
 	}
-	// After a kill, some of what we have read may be only in the page cache. This syncs the log and the folder.
+	// After a kill, some of what we have read may be only in the page cache. This syncs the log and the directory.
 	s.rewriteLog()
 	if *mistake == loneNodeSavesLate && len(members.Servers) == 1 {
 		s.unsaved = make(chan []byte) // so at most one batch is unsaved
@@ -73,7 +73,7 @@ func openStorage(folder string, members raft.Configuration) *storage {
 // Files.
 
 func (s *storage) path(name string) string {
-	return filepath.Join(s.folder, name)
+	return filepath.Join(s.directory, name)
 }
 
 // readFile returns nil if there is no such file.
@@ -87,7 +87,7 @@ func (s *storage) readFile(name string) []byte {
 
 // replace gives a file new content. After a crash, it has the old content or the new.
 func (s *storage) replace(name string, content []byte) {
-	if s.folder == "" {
+	if s.directory == "" {
 		return
 	}
 	temporary := name + ".tmp"
@@ -106,13 +106,13 @@ func (s *storage) replace(name string, content []byte) {
 	if temporary != name {
 		must(os.Rename(file.Name(), s.path(name)))
 	}
-	if *mistake == folderNotSynced {
+	if *mistake == directoryNotSynced {
 		return
 	}
-	folder, err := os.Open(s.folder)
+	directory, err := os.Open(s.directory)
 	must(err)
-	must(folder.Sync())
-	must(folder.Close())
+	must(directory.Sync())
+	must(directory.Close())
 }
 
 // The log.
@@ -145,7 +145,7 @@ func (s *storage) StoreLogs(entries []*raft.Log) error {
 	}
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	if s.folder != "" {
+	if s.directory != "" {
 		s.appendToLog(encodeEntries(entries))
 	}
 	return s.InmemStore.StoreLogs(entries)
@@ -179,7 +179,7 @@ func (s *storage) DeleteRange(first, last uint64) error {
 }
 
 func (s *storage) rewriteLog() {
-	if s.folder == "" {
+	if s.directory == "" {
 		return
 	}
 	var entries []*raft.Log
@@ -263,7 +263,7 @@ func (s *storage) GetUint64(key []byte) (number uint64, err error) {
 // Snapshots.
 
 func (s *storage) loadSnapshot(members raft.Configuration) {
-	files, err := os.ReadDir(s.folder)
+	files, err := os.ReadDir(s.directory)
 	must(err)
 	for _, file := range files {
 		if *mistake == emptyFileFatal && file.Name() != logFile && len(s.readFile(file.Name())) == 0 {
@@ -349,7 +349,7 @@ func (k *sink) Close() error {
 	if s.fitLogToSnapshot() {
 		s.rewriteLog()
 	}
-	if s.folder != "" && old != nil && old.ID != k.meta.ID {
+	if s.directory != "" && old != nil && old.ID != k.meta.ID {
 		must(os.Remove(s.path(old.ID)))
 	}
 	return nil

@@ -1,6 +1,6 @@
 """A correct store of registers on SQLite, for the client of ../raftstore. It is the control for the faults of disks.
 
-    server.py NODE PEERS FOLDER JOURNAL_MODE
+    server.py NODE PEERS DIRECTORY JOURNAL_MODE
 
 Each operation asks a majority for its newest value, and then stores a value on a majority (Attiya, Bar-Noy and Dolev,
 "Sharing Memory Robustly in Message-Passing Systems", 1995). So there is no leader, and clocks do not matter. A node
@@ -31,8 +31,8 @@ EMPTY: Message = {"stamp": [0, 0], "value": None}
 class Replica:
     """The entries of this node."""
 
-    def __init__(self, folder: str, journal_mode: str) -> None:
-        self._database = sqlite3.connect(f"{folder}/registers.db", isolation_level=None)
+    def __init__(self, directory: str, journal_mode: str) -> None:
+        self._database = sqlite3.connect(f"{directory}/registers.db", isolation_level=None)
         self._database.execute(f"PRAGMA journal_mode = {journal_mode}")
         self._database.execute("PRAGMA synchronous = EXTRA")  # FULL does not sync the removal of a journal
         self._database.execute("PRAGMA wal_autocheckpoint = 100")
@@ -134,13 +134,13 @@ class Server:
         return None
 
 
-async def main(name: str, addresses: str, folder: str, journal_mode: str) -> None:
+async def main(name: str, addresses: str, directory: str, journal_mode: str) -> None:
     """Serve for ever. `addresses` is "n1=HOST:PORT,n2=…"."""
     peers = {}
     for pair in addresses.split(","):
         node, address = pair.split("=")
         peers[node] = Peer(address)
-    server = Server(Replica(folder, journal_mode), list(peers.values()))
+    server = Server(Replica(directory, journal_mode), list(peers.values()))
     listener = await asyncio.start_server(server.serve, peers[name].host, peers[name].port, limit=LINE_BYTES_MAX)
     await listener.serve_forever()
 

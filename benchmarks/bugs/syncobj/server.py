@@ -1,6 +1,6 @@
 """Registers on PySyncObj, for the client of ../raftstore. Reads go through the log, so all is linearizable.
 
-    server.py NODE PEERS FOLDER COMPACTION_ENTRIES REDIAL_SECONDS
+    server.py NODE PEERS DIRECTORY COMPACTION_ENTRIES REDIAL_SECONDS
 
 The library keeps its default settings, apart from its two files and the last two arguments (defaults: 5000 and 5).
 """
@@ -92,7 +92,7 @@ def log_state(registers: Registers, state: str) -> None:
 
 def main() -> None:
     """Clients use the port in PEERS, and the library uses the next one."""
-    name, peers, folder, compaction_entries, redial_s = sys.argv[1:]
+    name, peers, directory, compaction_entries, redial_s = sys.argv[1:]
     warnings.simplefilter("ignore", FutureWarning)  # older releases cause one at every dump
     for_clients = {}
     for_peers = {}
@@ -102,8 +102,8 @@ def main() -> None:
         for_clients[node] = (host, int(port))
         for_peers[node] = f"{host}:{int(port) + 1}"
     settings = SyncObjConf(
-        journalFile=f"{folder}/journal",
-        fullDumpFile=f"{folder}/dump",
+        journalFile=f"{directory}/journal",
+        fullDumpFile=f"{directory}/dump",
         logCompactionMinEntries=int(compaction_entries),
         connectionRetryTime=float(redial_s),
         onStateChanged=lambda _, state: log_state(server.registers, STATES[state]),

@@ -1,5 +1,5 @@
 // Registers and lists on github.com/seaweedfs/raft, for the client of ../../bugs/raftstore.
-// Reads go through the log. Usage: seaweedfs NODE PEERS FOLDER
+// Reads go through the log. Usage: seaweedfs NODE PEERS DIRECTORY
 package main
 
 import (
@@ -135,12 +135,12 @@ func raftAddress(address string) string {
 	return net.JoinHostPort(host, strconv.Itoa(number+1))
 }
 
-func start(name string, addresses map[string]string, folder string) raft.Server {
+func start(name string, addresses map[string]string, directory string) raft.Server {
 	raft.RegisterCommand(&request{})
 	transporter := raft.NewHTTPTransporter("/raft", electionTimeout)
 	state := &machine{values: map[string]json.RawMessage{}}
 	own := raftAddress(addresses[name])
-	server, err := raft.NewServer(name, folder, transporter, state, nil, "http://"+own)
+	server, err := raft.NewServer(name, directory, transporter, state, nil, "http://"+own)
 	must(err)
 	server.SetElectionTimeout(electionTimeout)
 	server.SetHeartbeatInterval(heartbeatInterval)

@@ -47,7 +47,7 @@ from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import INCONCLUSIVE_CODE, CampaignResult, RunTally
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.publishing.records import read_counterexample
-from splitbrain.harness.runs.promises import uses_data_folder
+from splitbrain.harness.runs.promises import uses_data_directory
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Fields
 from splitbrain.reports.html.hunt_page import render_hunt
@@ -66,7 +66,7 @@ from splitbrain.verdicts.verdict import FAILED, are_enough_decided
 
 DEFAULT_LIMIT_S: Final = 300.0
 OWN_SERVER_JOBS: Final = 2
-"""How many rounds of the user's own server run at once from the start, if each node has a folder of its own."""
+"""How many rounds of the user's own server run at once from the start, if each node has a directory of its own."""
 JOBS_PER_CORE: Final = 3
 """A round that waits for a recovery or for a stuck replica takes a place, but hardly any processor time."""
 REAL_JOBS_MAX: Final = 8
@@ -131,7 +131,7 @@ class Hunt(Campaign):
         report: The result, after the campaign.
     """
 
-    summary_folder = "hunt"
+    summary_directory = "hunt"
     provisional_codes: tuple[int, ...] = (INCONCLUSIVE_CODE,)
     report: HuntReport
 
@@ -209,7 +209,7 @@ class Hunt(Campaign):
         if executor is not None or self._is_simulated or shares_nodes or test.system.may_hold_old_data:
             return None
         cores = count_cores()
-        least = min(cores, OWN_SERVER_JOBS) if uses_data_folder(self.swarm.plan) else 1
+        least = min(cores, OWN_SERVER_JOBS) if uses_data_directory(self.swarm.plan) else 1
         return JobRange(least=least, most=min(JOBS_PER_CORE * cores, REAL_JOBS_MAX))
 
     def next_case(self) -> Round | None:
@@ -487,7 +487,7 @@ class Hunt(Campaign):
             new_findings.append(finding)
         return new_findings
 
-    def conclude(self, folder: Run, result: CampaignResult) -> Sequence[Record]:
+    def conclude(self, directory: Run, result: CampaignResult) -> Sequence[Record]:
         self._learn(math.inf)
         plan = self.swarm.plan
         findings = tuple(self.findings.values())
@@ -521,10 +521,10 @@ class Hunt(Campaign):
             problems=tuple(sorted(self._problems.values(), key=lambda problem: problem.outcome != NOT_RECOVERED)),
             repeated=self._repeated,
             time_use={part: round(part_s, 1) for part, part_s in self._time_use.items()},
-            page=str(folder.file(PAGE)),
+            page=str(directory.file(PAGE)),
         )
-        write_report(folder, self.report)
-        return [make_hunt_record(folder, self.describe_plan(), self.report, night=self.night)]
+        write_report(directory, self.report)
+        return [make_hunt_record(directory, self.describe_plan(), self.report, night=self.night)]
 
     def describe_plan(self) -> Plan:
         """Return the plan that identifies this shard of the hunt in the index."""
@@ -586,7 +586,7 @@ class Hunt(Campaign):
         return tuple(rows)
 
 
-def write_report(folder: Run, report: HuntReport) -> None:
+def write_report(directory: Run, report: HuntReport) -> None:
     """Write `hunt.json` and the page into a hunt's directory.
 
     Raises:
@@ -598,5 +598,5 @@ def write_report(folder: Run, report: HuntReport) -> None:
         counterexample = read_counterexample(Run(Path(run)))
         if counterexample is not None:
             counterexamples[run] = counterexample
-    folder.write("hunt.json", msgspec.json.format(msgspec.json.encode(report), indent=1))
-    folder.write(PAGE, render_hunt(report, counterexamples))
+    directory.write("hunt.json", msgspec.json.format(msgspec.json.encode(report), indent=1))
+    directory.write(PAGE, render_hunt(report, counterexamples))

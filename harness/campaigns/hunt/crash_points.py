@@ -4,7 +4,7 @@ A call that a server makes once for each snapshot is missed by an ordinary kill,
 the moment just before a frequent call, such as the sync of the log, is short too. So those have a share of their own.
 Until a phase has been watched, its crash points name no file.
 
-A name that has just appeared is what a restarted server expects least: an empty log, or a folder without its files
+A name that has just appeared is what a restarted server expects least: an empty log, or a directory without its files
 (Pillai et al., All File Systems Are Not Created Equal, OSDI 2014). So real servers crash once at each such place first.
 """
 
@@ -263,7 +263,7 @@ class CrashPointCatalog:
         if not self._rounds:
             return ""
         if not self._points:
-            return "No server created, renamed, synced, truncated or removed a file in its data folder."
+            return "No server created, renamed, synced, truncated or removed a file in its data directory."
         listed = self.list_points() or self._list_rarest()[:LISTED_MAX]
         calls = [f"{point.event} {point.file} ({self._points[point].count:,})" for point in listed]
         seen = {(point.event, point.file) for point in self._points}

@@ -14,11 +14,11 @@ from splitbrain.verdicts.hunt import HuntReport
 from splitbrain.verdicts.verdict import FAILED, Outcome, are_enough_decided, name_finding
 
 
-def make_hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "") -> Record:
+def make_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, night: str = "") -> Record:
     """Sum up a hunt in one record. The faults and settings that its rounds drew do not tell its findings apart.
 
     Args:
-        folder: The hunt's directory in the store.
+        directory: The hunt's directory in the store.
         plan: What the user described.
         night: The night that it belongs to; "" for none.
     """
@@ -50,7 +50,7 @@ def make_hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str 
         outcome = "untested"
         headline = "No run proves anything"
     record = Record(
-        run=folder.name_in_store,
+        run=directory.name_in_store,
         at=clock.utc_now().isoformat(timespec="seconds"),
         outcome=outcome,
         headline=headline,

@@ -16,7 +16,7 @@ from splitbrain.base.errors import UsageError, suggest_name
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
 from splitbrain.plan import Plan
 
-FOLDER: Final = Path(str(files("splitbrain.system_under_test") / "anomalies"))
+DIRECTORY: Final = Path(str(files("splitbrain.system_under_test") / "anomalies"))
 ATTEMPTS: Final = 3
 """The most runs that try to show an anomaly."""
 CONTROLS: Final = 2
@@ -68,7 +68,7 @@ def read_entries() -> list[KnownAnomaly]:
         UsageError: A file is broken, or two entries have the same name.
     """
     entries: dict[str, KnownAnomaly] = {}
-    for path in sorted(FOLDER.glob("*.toml")):
+    for path in sorted(DIRECTORY.glob("*.toml")):
         try:
             content = msgspec.toml.decode(path.read_bytes(), type=_AnomalyFile)
         except msgspec.MsgspecError as error:

@@ -104,18 +104,18 @@ def _print_summary(summary: NightSummary) -> None:
 def _write_summary(summary: NightSummary, options: argparse.Namespace) -> None:
     """Write the night's pages, the page of all runs, and the annotations for a CI service."""
 
-    folder = Run(Run(options.store).file(overview.NIGHTS))
+    directory = Run(Run(options.store).file(overview.NIGHTS))
     contents = {
         "html": render_night(summary),
         "md": formats.render_night_markdown(summary).encode(errors="backslashreplace"),
         "xml": formats.render_night_junit(summary),
     }
     for suffix, content in contents.items():
-        folder.write(f"{summary.night}.{suffix}", content)
-        folder.write(f"latest.{suffix}", content)  # a copy, since artefacts of CI services lose links
+        directory.write(f"{summary.night}.{suffix}", content)
+        directory.write(f"latest.{suffix}", content)  # a copy, since artefacts of CI services lose links
     overview.refresh(options.store, options.known, after_batch=True)
-    sys.stdout.write(f"\nsummary  {folder.path / summary.night}.html\n")
+    sys.stdout.write(f"\nsummary  {directory.path / summary.night}.html\n")
     if options.annotate == "github":
         sys.stdout.write(formats.render_github_annotations(summary))
     elif options.annotate == "gitlab":
-        folder.write("annotations.json", formats.render_gitlab_annotations(summary))
+        directory.write("annotations.json", formats.render_gitlab_annotations(summary))

@@ -1,4 +1,4 @@
-"""`splitbrain init`: look at the current folder, and write a short plan that runs."""
+"""`splitbrain init`: look at the current directory, and write a short plan that runs."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan.plan import find_compose_file
 from splitbrain.workloads.starters import LANGUAGES, format_starter
 
-DESCRIPTION: Final = """Write plan.toml, a short test for what is in this folder. In a Compose file,
+DESCRIPTION: Final = """Write plan.toml, a short test for what is in this directory. In a Compose file,
 this finds the databases and the web service. It overwrites no file."""
 EXAMPLES: Final = """examples:
-  splitbrain init                      a plan for this folder
+  splitbrain init                      a plan for this directory
   splitbrain init deploy/compose.yaml  a plan for this Compose file
   splitbrain init --client client.mjs  a plan, and a client program
   splitbrain init my-store             no plan, but a whole system in Python
@@ -27,7 +27,7 @@ EXAMPLES: Final = """examples:
 def build_parser() -> Parser:
     parser = Parser(prog="splitbrain init", description=DESCRIPTION, epilog=EXAMPLES)
     parser.add_argument(
-        "subject", nargs="?", metavar="FILE|NAME", help="a Compose file, or the name of a new system and its folder"
+        "subject", nargs="?", metavar="FILE|NAME", help="a Compose file, or the name of a new system and its directory"
     )
     parser.add_argument(
         "--client", type=Path, metavar="FILE", help="also write a client program: client.py, client.mjs or client.go"

@@ -94,11 +94,11 @@ def read_services(file: Path) -> list[ComposeService]:
     return services
 
 
-def read_variables(folder: Path) -> dict[str, str]:
+def read_variables(directory: Path) -> dict[str, str]:
     """Return the variables that Compose fills in: those of `.env`, and those of this process."""
     variables = {}
-    if (folder / ".env").is_file():
-        for line in (folder / ".env").read_text(encoding="utf-8", errors="replace").splitlines():
+    if (directory / ".env").is_file():
+        for line in (directory / ".env").read_text(encoding="utf-8", errors="replace").splitlines():
             name, _, value = line.partition("=")
             variables[name.strip()] = value.strip().strip("\"'")
     return variables | dict(os.environ)

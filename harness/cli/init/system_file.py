@@ -37,8 +37,8 @@ To run it:
 
   splitbrain run {file} --time-limit 15
 
-That needs Docker, and nothing else to be installed. To use it from any folder
-as `splitbrain run {name}`, install it: pip install -e {folder}
+That needs Docker, and nothing else to be installed. To use it from any directory
+as `splitbrain run {name}`, install it: pip install -e {directory}
 """
 
 
@@ -46,27 +46,27 @@ def write_system(name: str) -> str:
     """Write both files, and return what to tell the user.
 
     Raises:
-        UsageError: The name cannot be used, or its folder exists.
+        UsageError: The name cannot be used, or its directory exists.
     """
     module = name.replace("-", "_") + "_system"
     if not re.fullmatch(r"[a-z][a-z0-9]*(-[a-z0-9]+)*", name):
         raise UsageError(f"A product cannot be called {name!r}. Use small letters, digits and single hyphens.")
     if name in registry.names("systems"):
         raise UsageError(f"The name {name!r} is taken. Choose another one.")
-    folder = Path(name)
+    directory = Path(name)
     try:
-        folder.mkdir(parents=True)
-        (folder / f"{module}.py").write_text(_render_skeleton(name, module), encoding="utf-8")
-        (folder / "pyproject.toml").write_text(METADATA.format(name=name, module=module), encoding="utf-8")
+        directory.mkdir(parents=True)
+        (directory / f"{module}.py").write_text(_render_skeleton(name, module), encoding="utf-8")
+        (directory / "pyproject.toml").write_text(METADATA.format(name=name, module=module), encoding="utf-8")
     except FileExistsError as error:
-        raise UsageError(f"{folder} exists. Remove it, or choose another name.") from error
+        raise UsageError(f"{directory} exists. Remove it, or choose another name.") from error
     except OSError as error:
-        raise UsageError(f"{folder} cannot be written: {error.strerror}.") from error
-    return NEXT.format(file=_quote(folder / f"{module}.py"), folder=_quote(folder), name=name)
+        raise UsageError(f"{directory} cannot be written: {error.strerror}.") from error
+    return NEXT.format(file=_quote(directory / f"{module}.py"), directory=_quote(directory), name=name)
 
 
 def _quote(path: Path) -> str:
-    """A path as it is typed. Without ./ in front, pip would take a folder for the name of a package on PyPI."""
+    """A path as it is typed. Without ./ in front, pip would take a directory for the name of a package on PyPI."""
     if path.is_absolute():
         return shlex.quote(str(path))
     return shlex.quote(f"./{path}")

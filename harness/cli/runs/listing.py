@@ -27,13 +27,13 @@ def main(argv: Sequence[str]) -> int:
 
 def print_runs(store: Path) -> None:
     """Print each run's directory with its outcome."""
-    folders = find_runs(store)
-    if not folders:
+    directories = find_runs(store)
+    if not directories:
         sys.stderr.write(f"There is no run in {store} yet. Make one with `splitbrain run`.\n")
         return
-    width = max(len(str(folder)) for folder in folders)
-    for folder in folders:
-        sys.stdout.write(escape_line(f"{folder!s:<{width}}  {_describe(Run(folder))}".rstrip()) + "\n")
+    width = max(len(str(directory)) for directory in directories)
+    for directory in directories:
+        sys.stdout.write(escape_line(f"{directory!s:<{width}}  {_describe(Run(directory))}".rstrip()) + "\n")
 
 
 def _describe(run: Run) -> str:

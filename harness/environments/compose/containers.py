@@ -38,7 +38,7 @@ from splitbrain.harness.environments.docker.tunnel import Forwarding, Tunnel, op
 from splitbrain.harness.environments.linux.control import Control, ThreadedRemote
 from splitbrain.harness.environments.linux.host import ContainerOnHost
 from splitbrain.harness.environments.linux.network import IptablesNet
-from splitbrain.harness.environments.linux.node_image import HEARD_FOLDER, PROBE_PORT
+from splitbrain.harness.environments.linux.node_image import HEARD_DIRECTORY, PROBE_PORT
 from splitbrain.harness.environments.linux.rules import LinkFaults
 from splitbrain.harness.environments.ssh_connection import CompletedCommand
 from splitbrain.history.servers import KILLED, Limit, Overrun, ServerExit
@@ -47,7 +47,7 @@ from splitbrain.interfaces.product_protocol import Members, members_at
 from splitbrain.interfaces.protocols import Cluster, Cut, LinkShape, Net, Processes, ProcessState
 from splitbrain.interfaces.system import System
 
-WAIT_UNTIL_READY: Final = f"until [ -e {HEARD_FOLDER}/../listening ]; do sleep 0.05; done"
+WAIT_UNTIL_READY: Final = f"until [ -e {HEARD_DIRECTORY}/../listening ]; do sleep 0.05; done"
 HELPER_START_S: Final = 30
 HELPER_EXIT_S: Final = 10
 EVERY_EXIT: Final = range(256)
@@ -497,17 +497,19 @@ class ComposeCluster(Cluster):
         """Give a container that its restart policy has started a helper, and so its cuts and its new address."""
         self._restarts.append(asyncio.create_task(self.helpers.refresh()))
 
-    async def collect_logs(self, folder: Path) -> None:
-        """Write what each container logged during the run to `folder/<node>/server.log`."""
-        await asyncio.gather(*(self.threads.run(self._collect, self._containers[node], folder) for node in self.nodes))
+    async def collect_logs(self, directory: Path) -> None:
+        """Write what each container logged during the run to `directory/<node>/server.log`."""
+        await asyncio.gather(
+            *(self.threads.run(self._collect, self._containers[node], directory) for node in self.nodes)
+        )
 
-    def _collect(self, container: UserContainer, folder: Path) -> None:
-        node_folder = folder / container.node
-        node_folder.mkdir(parents=True, exist_ok=True)
+    def _collect(self, container: UserContainer, directory: Path) -> None:
+        node_directory = directory / container.node
+        node_directory.mkdir(parents=True, exist_ok=True)
         try:
             log = self._client.api.logs(container.container, since=container.attached_s, tail=LOG_LINES)
-            (node_folder / "server.log").write_bytes(log)
+            (node_directory / "server.log").write_bytes(log)
         except ENGINE_ERRORS as error:
-            (node_folder / MISSING_LOG).write_text(
+            (node_directory / MISSING_LOG).write_text(
                 f"The log could not be read: {format_error(error)}\n", encoding="utf-8"
             )

@@ -250,9 +250,9 @@ def _list_project(client: DockerClient, options: Mapping[str, Any]) -> list[Entr
     file = _find_file(options).resolve()
 
     def is_of_file(labels: Mapping[str, str]) -> bool:
-        folder = Path(labels.get(f"{LABEL}.project.working_dir", ""))
+        directory = Path(labels.get(f"{LABEL}.project.working_dir", ""))
         config_files = labels.get(f"{LABEL}.project.config_files", "").split(",")
-        return file in [(folder / name).resolve() for name in config_files]
+        return file in [(directory / name).resolve() for name in config_files]
 
     project = os.environ.get("COMPOSE_PROJECT_NAME")
     project_label = f"{LABEL}.project={project}" if project else f"{LABEL}.project"

@@ -10,17 +10,17 @@ from collections.abc import Sequence
 from typing import Final
 
 from splitbrain.harness.environments.linux.host import ContainerOnHost, run_on_host
-from splitbrain.harness.environments.linux.node_image import TOOLS_FOLDER
+from splitbrain.harness.environments.linux.node_image import TOOLS_DIRECTORY
 from splitbrain.harness.environments.server import BOOT_ID, DOMAIN_NAME
 
-BUSYBOX: Final = f"{TOOLS_FOLDER}/busybox"
+BUSYBOX: Final = f"{TOOLS_DIRECTORY}/busybox"
 WAIT_FOR_BOOT: Final = f"""
 until read -r current <{BOOT_ID} && [ "$current" = "$1" ]; do {BUSYBOX} usleep 10000; done
 name=$2
 shift 2
 case $name in */*) exec "$name" "$@" ;; esac
 IFS=:
-for folder in $PATH; do [ -x "$folder/$name" ] && exec -a "$name" "$folder/$name" "$@"; done
+for directory in $PATH; do [ -x "$directory/$name" ] && exec -a "$name" "$directory/$name" "$@"; done
 exec "$name" "$@"
 """
 """It searches the PATH itself, because busybox would prefer its own commands to those of the image."""

@@ -13,9 +13,9 @@ from typing import Final
 from splitbrain.harness.environments.clock_methods import describe_unreachable
 from splitbrain.harness.environments.docker.node import DockerNode
 from splitbrain.harness.environments.linux.control import Control
-from splitbrain.harness.environments.linux.node_image import CLOCKS, FAKETIME_CLOCKS, TOOLS_FOLDER, faketime_clocks
+from splitbrain.harness.environments.linux.node_image import CLOCKS, FAKETIME_CLOCKS, TOOLS_DIRECTORY, faketime_clocks
 
-OFFSET_FILE: Final = f"{TOOLS_FOLDER}/offset"
+OFFSET_FILE: Final = f"{TOOLS_DIRECTORY}/offset"
 
 
 class DockerClocks:
@@ -63,13 +63,13 @@ class DockerFaketimeClocks:
         """Make the programs load libfaketime from now on, unless it would keep them from starting in one image."""
         await self._control.everywhere(self._control.nodes, lambda node: self.set_offset_ns(node, 0))
         environment = faketime_clocks.build_environment(
-            preload=f"{TOOLS_FOLDER}/preload.so",
-            libfaketime=f"{TOOLS_FOLDER}/{faketime_clocks.LIBRARY}",
+            preload=f"{TOOLS_DIRECTORY}/preload.so",
+            libfaketime=f"{TOOLS_DIRECTORY}/{faketime_clocks.LIBRARY}",
             file=OFFSET_FILE,
         )
         # Check in each image that a trivial program still starts with these variables.
         first_node, *_ = self._nodes.values()
-        outputs = [await first_node.try_command(image, [f"{TOOLS_FOLDER}/true"], environment) for image in images]
+        outputs = [await first_node.try_command(image, [f"{TOOLS_DIRECTORY}/true"], environment) for image in images]
         self._is_preloaded = None not in outputs
         if self._is_preloaded:
             for node in self._nodes.values():

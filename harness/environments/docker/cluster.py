@@ -47,21 +47,21 @@ class DockerCluster(SupervisedCluster[DockerNode]):
     def log_tail(self, node: str) -> str:
         return self.by_name[node].log_tail()
 
-    async def collect_logs(self, folder: Path) -> None:
-        """Write each node's logs to `folder/<node>/`, or the reason for a failure to `missing.txt` there."""
-        await asyncio.gather(*(asyncio.to_thread(self._collect, node, folder / node) for node in self.nodes))
+    async def collect_logs(self, directory: Path) -> None:
+        """Write each node's logs to `directory/<node>/`, or the reason for a failure to `missing.txt` there."""
+        await asyncio.gather(*(asyncio.to_thread(self._collect, node, directory / node) for node in self.nodes))
 
-    def _collect(self, node: str, folder: Path) -> None:
-        folder.mkdir(parents=True, exist_ok=True)
+    def _collect(self, node: str, directory: Path) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
         try:
             with self._read_logs(node) as packed:
-                unpack_logs(packed, folder)
-            self.by_name[node].write_logs(folder)
+                unpack_logs(packed, directory)
+            self.by_name[node].write_logs(directory)
         except (InfrastructureError, OSError, tarfile.TarError, docker.errors.DockerException) as error:
-            (folder / MISSING_LOG).write_text(f"The logs of {node} could not be read: {error}\n", encoding="utf-8")
+            (directory / MISSING_LOG).write_text(f"The logs of {node} could not be read: {error}\n", encoding="utf-8")
 
 
-def unpack_logs(packed: IO[bytes], folder: Path) -> None:
+def unpack_logs(packed: IO[bytes], directory: Path) -> None:
     """Extract the regular files of a tar by their base names, because paths from a node are not trusted."""
     with tarfile.open(fileobj=packed) as tar:
         for member in tar:
@@ -71,4 +71,4 @@ def unpack_logs(packed: IO[bytes], folder: Path) -> None:
             content = tar.extractfile(member)
             if content is not None:
                 content.seek(max(0, member.size - LOG_BYTES_MAX))  # keep only the end of a long log
-                (folder / name).write_bytes(content.read())
+                (directory / name).write_bytes(content.read())

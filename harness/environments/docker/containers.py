@@ -47,7 +47,7 @@ CAPABILITIES: Final = ("NET_ADMIN", "SYS_PTRACE")
 """NET_ADMIN is for the packet filter, SYS_PTRACE for injecting clock and fsync faults into the server."""
 HELPER_CPU_SHARES: Final = 16 * 1024
 """A container usually has 1024. Ours needs little processor time, but faults and traced servers wait for it."""
-SPARE_DATA_FOLDER: Final = "/splitbrain-data"
+SPARE_DATA_DIRECTORY: Final = "/splitbrain-data"
 LOG_ROTATION: Final = {"max-size": "64m", "max-file": "1"}
 
 
@@ -77,7 +77,7 @@ class ProductContainerSpec:
     Attributes:
         node: The container whose namespaces it joins.
         image: The product's image.
-        mounts: By mount point, a volume name or a host folder.
+        mounts: By mount point, a volume name or a host directory.
         command: What it runs.
         start: Provides its environment, user, working directory and shared memory.
         limits: The engine's arguments for memory and CPU limits.
@@ -107,7 +107,7 @@ def make_network(client: DockerClient, run_id: str) -> str:
 
 
 def make_node(
-    client: DockerClient, run_id: str, node: str, image: str, network: str, public_key: str, folder: str = ""
+    client: DockerClient, run_id: str, node: str, image: str, network: str, public_key: str, directory: str = ""
 ) -> NodeContainer:
     """Create and start our container for one node, and wait for its address and host key.
 
@@ -116,7 +116,7 @@ def make_node(
         image: The tag from `images.build_node_image`.
         network: The name of the run's network.
         public_key: The SSH key that may log in as root.
-        folder: The host folder of a loop disk (`volume.py`); "" for a Docker volume.
+        directory: The host directory of a loop disk (`volume.py`); "" for a Docker volume.
 
     Raises:
         InfrastructureError: The engine refused, or the container exited.
@@ -125,11 +125,11 @@ def make_node(
     name = f"splitbrain-{run_id}-{node}"
     tools = name_tools_volume(run_id, node)
     try:
-        if folder:
-            data_mount = f"{folder}:{node_image.DATA_FOLDER}:rslave"
+        if directory:
+            data_mount = f"{directory}:{node_image.DATA_DIRECTORY}:rslave"
         else:
             api.create_volume(name, labels=run_labels(run_id))
-            data_mount = f"{name}:{node_image.DATA_FOLDER}"
+            data_mount = f"{name}:{node_image.DATA_DIRECTORY}"
         api.create_volume(tools, labels=run_labels(run_id))
         created = api.create_container(
             image,
@@ -151,7 +151,7 @@ def make_node(
                 sysctls={"net.ipv4.conf.all.route_localnet": "1"},  # for `loopback.py`; read-only once it runs
                 binds=[
                     data_mount,
-                    f"{tools}:{node_image.TOOLS_FOLDER}",  # the engine fills it from the image
+                    f"{tools}:{node_image.TOOLS_DIRECTORY}",  # the engine fills it from the image
                 ],
             ),
             networking_config={"EndpointsConfig": {network: {"Aliases": [node]}}},
@@ -176,22 +176,22 @@ def make_product_container(
     run_id: str,
     spec: ProductContainerSpec,
     files: Mapping[str, str | bytes | Path],
-    folder: str,
+    directory: str,
 ) -> str:
     """Create a product's container without starting it, and return its id.
 
     Args:
         run_id: Determines the container's name and labels.
         files: By relative name, the text or local path of each file to copy in.
-        folder: Where the files go in the container.
+        directory: Where the files go in the container.
     """
     api = client.api
     node = spec.node
     environment = dict(spec.start.environment)
     path = environment.get("PATH") or _find_path(client, spec.image)
-    environment["PATH"] = f"{path}:{node_image.TOOLS_FOLDER}/bin"
+    environment["PATH"] = f"{path}:{node_image.TOOLS_DIRECTORY}/bin"
     binds = [_format_mount(source, target) for target, source in spec.mounts.items()]
-    binds.append(f"{name_tools_volume(run_id, node.node)}:{node_image.TOOLS_FOLDER}:ro,nocopy")
+    binds.append(f"{name_tools_volume(run_id, node.node)}:{node_image.TOOLS_DIRECTORY}:ro,nocopy")
     name = None  # the engine names a one-off container
     if spec.program:
         name = f"splitbrain-{run_id}-{node.node}-{spec.program}"
@@ -202,7 +202,7 @@ def make_product_container(
         labels=run_labels(run_id) | {JOINS_LABEL: node.container},
         environment=environment,
         working_dir=spec.start.working_directory or None,
-        user=spec.start.user or "0",  # the image's own user could not write to the data folder
+        user=spec.start.user or "0",  # the image's own user could not write to the data directory
         stop_signal=spec.start.stop_signal,
         healthcheck={"Test": ["NONE"]},  # the image's own would send requests that the history does not have
         host_config=api.create_host_config(
@@ -215,27 +215,27 @@ def make_product_container(
         ),
     )
     if files:
-        api.put_archive(created["Id"], "/", pack_files(files, f"{folder.strip('/')}/"))
+        api.put_archive(created["Id"], "/", pack_files(files, f"{directory.strip('/')}/"))
     return str(created["Id"])
 
 
 def name_tools_volume(run_id: str, node: str) -> str:
-    """The name of the volume that holds a node's TOOLS_FOLDER."""
+    """The name of the volume that holds a node's TOOLS_DIRECTORY."""
     return f"splitbrain-{run_id}-{node}-tools"
 
 
-def choose_data_folder(client: DockerClient, images: Sequence[str], wanted: str) -> str:
+def choose_data_directory(client: DockerClient, images: Sequence[str], wanted: str) -> str:
     """Choose where to mount the node's volume: at `wanted`, unless an image has a volume or working directory below it.
 
-    The engine would create that folder inside our volume, where it would look like data. It would also hide the folder
-    behind a new, empty volume at every restart.
+    The engine would create that directory inside our volume, where it would look like data. It would also hide the
+    directory behind a new, empty volume at every restart.
     """
     for image in images:
         settings = client.images.get(image).attrs.get("Config") or {}
         claimed = [*(settings.get("Volumes") or ()), settings.get("WorkingDir") or "/"]
         for path in claimed:
             if PurePosixPath(wanted) in PurePosixPath("/", path).parents:
-                return SPARE_DATA_FOLDER
+                return SPARE_DATA_DIRECTORY
     return wanted
 
 
@@ -250,9 +250,9 @@ def _find_path(client: DockerClient, image: str) -> str:
 
 
 def _format_mount(source: str, target: str) -> str:
-    if source.startswith("/"):  # a host folder
+    if source.startswith("/"):  # a host directory
         return f"{source}:{target}"
-    # Without nocopy, the engine fills an empty volume from the image, and gives it the owner of that folder.
+    # Without nocopy, the engine fills an empty volume from the image, and gives it the owner of that directory.
     return f"{source}:{target}:nocopy"
 
 
@@ -310,7 +310,7 @@ def read_file(client: DockerClient, container: str, path: str) -> bytes:
 
 
 def read_archive(client: DockerClient, container: str, path: str, max_bytes: int = ARCHIVE_BYTES_MAX) -> IO[bytes]:
-    """Download a file or folder as a tar. A large one is spooled to disk.
+    """Download a file or directory as a tar. A large one is spooled to disk.
 
     Args:
         container: The container's id. It need not be running.

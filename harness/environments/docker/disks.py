@@ -98,7 +98,7 @@ class DockerDisks(TracedDisks):
     async def used_files(self, node: str) -> list[str]:
         server = self._nodes[node]
         pids = await server.list_processes()
-        command = [*DISK_TOOL, "used", server.folder, str(server.first_launch_ns), *map(str, pids)]
+        command = [*DISK_TOOL, "used", server.directory, str(server.first_launch_ns), *map(str, pids)]
         output = await self._control.check(node, command, repeatable=True)
         return list(json.loads(output)["files"])
 
@@ -111,7 +111,7 @@ class DockerDisks(TracedDisks):
         return (await self._control.check(node, [*SYNC_FAULTS, *arguments], repeatable=is_repeatable)).strip()
 
     async def _run_disk_tool(self, node: str, verb: str, *arguments: str) -> str:
-        return await self._control.check(node, [*DISK_TOOL, verb, self._nodes[node].folder, *arguments])
+        return await self._control.check(node, [*DISK_TOOL, verb, self._nodes[node].directory, *arguments])
 
     async def _run_blocking(self, function: Callable[[], Result]) -> Result:
         return await self._threads.run(function)
@@ -166,7 +166,7 @@ class DockerDisks(TracedDisks):
 
     async def _probe(self, node: str) -> dict[str, Any]:
         """Try a write, and return its result and duration: {"answer": "written", "ms": 0.7}."""
-        command = [*DISK_TOOL, "probe", self._nodes[node].folder, str(PROBE_MS)]
+        command = [*DISK_TOOL, "probe", self._nodes[node].directory, str(PROBE_MS)]
         if not self._volumes:
             probe: dict[str, Any] = json.loads(await self._control.check(node, command, repeatable=True))
             return probe

@@ -118,14 +118,14 @@ def find_engine() -> dict[str, Any]:
     Raises:
         InfrastructureError: The context does not exist, or it or the certificates cannot be read.
     """
-    folder = Path(os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"))  # noqa: PTH111 (a user may have no home)
+    directory = Path(os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"))  # noqa: PTH111 (a user may have no home)
     try:
-        name = "default" if os.environ.get("DOCKER_HOST") else _find_context_name(folder)
+        name = "default" if os.environ.get("DOCKER_HOST") else _find_context_name(directory)
         if name == "default":
             return _read_variables()
-        return _read_context(folder, name)
+        return _read_context(directory, name)
     except (OSError, ValueError, KeyError, docker.errors.TLSParameterError) as error:
-        raise InfrastructureError(f"Docker's settings in {folder} cannot be used: {format_error(error)}.") from error
+        raise InfrastructureError(f"Docker's settings in {directory} cannot be used: {format_error(error)}.") from error
 
 
 def _read_variables() -> dict[str, Any]:
@@ -136,29 +136,29 @@ def _read_variables() -> dict[str, Any]:
     return engine
 
 
-def _find_context_name(folder: Path) -> str:
+def _find_context_name(directory: Path) -> str:
     if name := os.environ.get("DOCKER_CONTEXT"):
         return name
     try:
-        config = json.loads((folder / "config.json").read_bytes())
+        config = json.loads((directory / "config.json").read_bytes())
     except (OSError, ValueError):  # the docker command goes on without the file, too
         return "default"
     return config.get("currentContext") or "default"
 
 
-def _read_context(folder: Path, name: str) -> dict[str, Any]:
+def _read_context(directory: Path, name: str) -> dict[str, Any]:
     """Read a Docker context from its files.
 
     The SDK can do this too, but it finds no context without a config.json, and ignores certificates unless all three
     files exist.
     """
     digest = hashlib.sha256(name.encode()).hexdigest()
-    description = folder / "contexts" / "meta" / digest / "meta.json"
+    description = directory / "contexts" / "meta" / digest / "meta.json"
     if not description.exists():
         raise InfrastructureError(f"There is no Docker context {name!r}. Choose one that `docker context ls` lists.")
     endpoint = json.loads(description.read_bytes())["Endpoints"]["docker"]
-    tls_folder = folder / "contexts" / "tls" / digest / "docker"
-    files = {path.stem: str(path) for path in tls_folder.glob("*.pem")}  # the keys are "ca", "cert" and "key"
+    tls_directory = directory / "contexts" / "tls" / digest / "docker"
+    files = {path.stem: str(path) for path in tls_directory.glob("*.pem")}  # the keys are "ca", "cert" and "key"
     is_verified = not endpoint.get("SkipTLSVerify")
     if not endpoint["Host"].startswith("tcp://") or (is_verified and not files):
         return {"base_url": endpoint["Host"]}

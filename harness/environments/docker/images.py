@@ -62,7 +62,7 @@ def build_node_image(
         InfrastructureError: There is no base image, or the build failed.
     """
     base = find_base(client, base_image, is_abandoned, tell)
-    context = pack_files({name: node_image.FOLDER / name for name in node_image.FILES})
+    context = pack_files({name: node_image.DIRECTORY / name for name in node_image.FILES})
     tag = compute_tag(client, NODE_IMAGE, base, context)
     if not is_present(client, tag):
         build(client, context, tag, base, BuildProgress(f"building {NODE_IMAGE}", is_abandoned, tell))

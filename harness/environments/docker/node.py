@@ -33,7 +33,7 @@ from splitbrain.harness.environments.docker.loopback import Endpoint
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.linux.control import Control
 from splitbrain.harness.environments.linux.host import ContainerOnHost
-from splitbrain.harness.environments.linux.node_image import DATA_FOLDER, FILE_CALLS, PYTHON, TRACED, TRACER_STATE
+from splitbrain.harness.environments.linux.node_image import DATA_DIRECTORY, FILE_CALLS, PYTHON, TRACED, TRACER_STATE
 from splitbrain.harness.environments.linux.volume import DATA, Volume
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
 from splitbrain.history.exit_reasons import SEARCHED_LINES
@@ -50,9 +50,9 @@ PAUSE_TRIES: Final = 20
 EXEC_POLL_S: Final = 0.005
 FIND_PROCESSES: Final = """
 for group in $(grep -ls "$1" /proc/[0-9]*/cgroup); do
-    folder=${group%/cgroup}
-    read -r line 2>/dev/null <"$folder/stat" || continue
-    case ${line##*) } in Z* | X*) ;; *) echo "${folder#/proc/}" ;; esac
+    directory=${group%/cgroup}
+    read -r line 2>/dev/null <"$directory/stat" || continue
+    case ${line##*) } in Z* | X*) ;; *) echo "${directory#/proc/}" ;; esac
 done
 """
 """Prints the pids of the live processes whose control group contains the given container id."""
@@ -104,8 +104,8 @@ class DockerNode(SupervisedNode):
 
     Attributes:
         containers: By the name of their program.
-        folder: Where the data is in the helper container.
-        owner: The numeric "uid:gid" of the data folder.
+        directory: Where the data is in the helper container.
+        owner: The numeric "uid:gid" of the data directory.
     """
 
     watch_s = 1.0
@@ -124,12 +124,12 @@ class DockerNode(SupervisedNode):
         self.containers = {program: ProgramContainer(KeptLog()) for program in product.programs}
         self.owner = "0:0"
         if volume is None:
-            self.folder = DATA_FOLDER
+            self.directory = DATA_DIRECTORY
             self._volume = f"splitbrain-{context.run_id}-{helper.node}"
         else:
-            self.folder = f"{DATA_FOLDER}/{DATA}"
-            self._volume = str(volume.folder / DATA)
-            self.host_folders = (volume.parent_folder,)
+            self.directory = f"{DATA_DIRECTORY}/{DATA}"
+            self._volume = str(volume.directory / DATA)
+            self.host_directories = (volume.parent_directory,)
         self._context = context
         self._helper = helper
         self._client = context.client
@@ -205,11 +205,11 @@ class DockerNode(SupervisedNode):
         container = self.containers[self.system.programs[0]].id
         return "" if container is None else self._read_log(container, lines=1)
 
-    def write_logs(self, folder: Path) -> None:
-        """Write all that each program has logged on this node to `folder/<program>.log`. Blocks."""
+    def write_logs(self, directory: Path) -> None:
+        """Write all that each program has logged on this node to `directory/<program>.log`. Blocks."""
         for program, container in self.containers.items():
             self._keep_log(container)
-            container.log.write_to(folder / f"{program}.log")
+            container.log.write_to(directory / f"{program}.log")
 
     def close(self) -> None:
         """Delete the temporary log files."""
@@ -219,17 +219,17 @@ class DockerNode(SupervisedNode):
     # ── for SupervisedNode ───────────────────────────────────────────────────────────────────────────────────────────
 
     async def _find_data(self) -> bool:
-        return bool(await self._control.check(self.name, ["ls", "-A", self.folder], repeatable=True))
+        return bool(await self._control.check(self.name, ["ls", "-A", self.directory], repeatable=True))
 
     async def _wipe(self) -> None:
-        await self._control.check(self.name, ["find", self.folder, "-mindepth", "1", "-delete"], repeatable=True)
-        await self._control.check(self.name, ["sync", self.folder], repeatable=True)  # or a power failure undoes it
+        await self._control.check(self.name, ["find", self.directory, "-mindepth", "1", "-delete"], repeatable=True)
+        await self._control.check(self.name, ["sync", self.directory], repeatable=True)  # or a power failure undoes it
 
     async def _prepare(self, files: Files, starts: Sequence[Start]) -> None:
         self._files = files
         if starts[0].user:
             self.owner = await self._on_thread(self._find_user, starts[0].user)
-            await self._control.check(self.name, ["chown", self.owner, self.folder], repeatable=True)
+            await self._control.check(self.name, ["chown", self.owner, self.directory], repeatable=True)
 
     async def _run_to_end(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
         """Use the program's container if that runs, which is faster than a new one."""

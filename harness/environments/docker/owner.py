@@ -66,7 +66,7 @@ def _find_own_container() -> str:
         mounts = (PROC / "self/mountinfo").read_text(errors="replace")
     except OSError:
         return ""
-    # The engine mounts this file from the container's own folder.
+    # The engine mounts this file from the container's own directory.
     mount = re.search(r"/([0-9a-f]{64})/hostname /etc/hostname ", mounts)
     if mount is None:
         return ""

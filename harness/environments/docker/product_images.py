@@ -144,12 +144,12 @@ class ProductImages:
         base = find_base(self.client, self.base, self.is_abandoned, self.tell)
         name = tag.partition(":")[0]
         with tempfile.TemporaryDirectory(prefix="splitbrain-build-") as temporary:
-            folder = Path(temporary) / "context"
-            folder.mkdir()
+            directory = Path(temporary) / "context"
+            directory.mkdir()
             if recipe.fetch is not None:
                 self.tell(f"fetching {name}", "")
-                recipe.fetch(folder, self.client.version()["Arch"])
-            fetched = {path.relative_to(folder).as_posix(): path for path in folder.rglob("*") if path.is_file()}
+                recipe.fetch(directory, self.client.version()["Arch"])
+            fetched = {path.relative_to(directory).as_posix(): path for path in directory.rglob("*") if path.is_file()}
             context = pack_files({**recipe.files, **fetched, "Dockerfile": recipe.dockerfile.encode()})
             progress = BuildProgress(f"building {name}", self.is_abandoned, self.tell)
             build(self.client, context, tag, base, progress)
@@ -168,7 +168,9 @@ def why_no_image(product: System, chosen: str) -> str:
     if product.own_build and find_missing(product.executables[:1], search_path=()):
         return product.own_build.describe_lack(product.name, product.executables[0])
     if product.own_build and (target := product.own_build.find_outside(product.executables[0])):
-        return f"{product.executables[0]} leads to {target}, which would not be copied into the image; name its folder"
+        return (
+            f"{product.executables[0]} leads to {target}, which would not be copied into the image; name its directory"
+        )
     if chosen == OFFICIAL and not product.image:
         return f"{product.name} has no official image; leave out --image, or name an image"
     if chosen == RECIPE and product.recipe() is None:
@@ -183,21 +185,21 @@ def describe_image(product: System, chosen: str) -> str:
     if product.own_build is None:
         return _describe_release(product, chosen)
     usual = RECIPE if product.recipe() else ""
-    return f"{product.own_build.folder}, copied into {_describe_release(product, chosen or usual)}"
+    return f"{product.own_build.directory}, copied into {_describe_release(product, chosen or usual)}"
 
 
 def _add_own_build(base: Image, own_build: OwnBuild) -> Recipe:
     """The recipe that copies a build into an image, at the path that it has here: programs often know their path."""
-    folder = own_build.folder
+    directory = own_build.directory
 
     def fetch(context: Path, _architecture: str) -> None:
         # One archive, because each symbolic link of a build context would become a copy.
         with tarfile.open(context / "build.tar", "w") as archive:
-            archive.add(folder, ".")
+            archive.add(directory, ".")
 
-    # Another build in the same folder must give another image.
+    # Another build in the same directory must give another image.
     state = hashlib.sha256()
-    for path in sorted(folder.rglob("*")):
+    for path in sorted(directory.rglob("*")):
         status = path.lstat()
         state.update(repr((path, status.st_size, status.st_mtime_ns)).encode())
     search_path = json.dumps(":".join([*own_build.search_path, "$PATH"]), ensure_ascii=False)
@@ -205,12 +207,12 @@ def _add_own_build(base: Image, own_build: OwnBuild) -> Recipe:
         f"# {base.digest} {state.hexdigest()}",
         f"FROM {base.name}",
         "USER 0",
-        f"ADD {json.dumps(['build.tar', f'{folder}/'])}",
+        f"ADD {json.dumps(['build.tar', f'{directory}/'])}",
         f"ENV PATH={search_path}",
     ]
     if base.name.startswith("splitbrain-"):  # other images may lack chmod
         # A server that does not run as root must reach its programs, even below /root.
-        lines.append(f"RUN {json.dumps(['chmod', 'a+rx', *map(str, [folder, *folder.parents])])}")
+        lines.append(f"RUN {json.dumps(['chmod', 'a+rx', *map(str, [directory, *directory.parents])])}")
     return Recipe(dockerfile="\n".join(lines) + "\n", fetch=fetch)
 
 

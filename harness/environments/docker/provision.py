@@ -20,7 +20,7 @@ from splitbrain.harness.environments.docker.clocks import DockerClocks, DockerFa
 from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.containers import (
     NodeContainer,
-    choose_data_folder,
+    choose_data_directory,
     make_network,
     make_node,
     read_archive,
@@ -42,7 +42,7 @@ from splitbrain.harness.environments.docker.remotes import run_with_exec
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.linux.control import Control, Remote, ThreadedRemote
 from splitbrain.harness.environments.linux.network import IptablesNet
-from splitbrain.harness.environments.linux.node_image import CAPTURE, FILE_CALLS, LOG_FOLDER, TRACER_STATE
+from splitbrain.harness.environments.linux.node_image import CAPTURE, FILE_CALLS, LOG_DIRECTORY, TRACER_STATE
 from splitbrain.harness.environments.linux.volume import Volume, plan_volumes, thaw_disks
 from splitbrain.harness.environments.supervised import start_nodes
 from splitbrain.harness.environments.traced_files import RemoteTracedFiles
@@ -107,7 +107,7 @@ class Provision:
         self._control = control
 
         image_names = [image.name, upgrade_image.name]
-        data_folder = await self._threads.run(choose_data_folder, self._client, image_names, product.data)
+        data_directory = await self._threads.run(choose_data_directory, self._client, image_names, product.data)
         context = RunContext(
             client=self._client,
             threads=self._threads,
@@ -116,7 +116,7 @@ class Provision:
             product=product,
             image=image.name,
             options=options,
-            data=data_folder,
+            data=data_directory,
             is_traced=self._is_traced,
         )
         for container in containers:
@@ -213,8 +213,8 @@ class Provision:
         network = await self._threads.run(make_network, self._client, self._run_id)
 
         def make(node: str) -> NodeContainer:
-            folder = str(disks[node].folder) if node in disks else ""
-            return make_node(self._client, self._run_id, node, image, network, public_key, folder)
+            directory = str(disks[node].directory) if node in disks else ""
+            return make_node(self._client, self._run_id, node, image, network, public_key, directory)
 
         containers = list(await asyncio.gather(*(self._threads.run(make, node) for node in nodes)))
         self._containers = {container.node: container.container for container in containers}
@@ -250,6 +250,6 @@ class Provision:
 
     def _read_logs(self, node: str) -> IO[bytes]:
         try:
-            return read_archive(self._client, self._containers[node], LOG_FOLDER)
+            return read_archive(self._client, self._containers[node], LOG_DIRECTORY)
         except ENGINE_ERRORS as error:
             raise InfrastructureError(f"{format_error(error)}.") from error

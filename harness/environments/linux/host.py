@@ -31,7 +31,7 @@ class ContainerOnHost:
     pid: int
 
     def cgroup(self, controller: str) -> Path:
-        """The folder of the container's control group. `controller` matters only with cgroup v1.
+        """The directory of the container's control group. `controller` matters only with cgroup v1.
 
         Raises:
             InfrastructureError: The container has no such group.
@@ -45,17 +45,17 @@ class ContainerOnHost:
         raise InfrastructureError(f"{self.node}: its container has no control group of {controller}.")
 
     def cgroups(self) -> list[Path]:
-        """The folders of all control groups that a process must join to share the container's limits."""
+        """The directories of all control groups that a process must join to share the container's limits."""
         if has_cgroup_v2():
             return [self.cgroup("")]
-        folders = []
+        directories = []
         for line in self._read_cgroup_lines():
             _, controllers, path = line.split(":", 2)
             hierarchy = controllers.removeprefix("name=") or "unified"
-            folder = CGROUPS / hierarchy / path.lstrip("/")
-            if folder.is_dir():
-                folders.append(folder)
-        return folders
+            directory = CGROUPS / hierarchy / path.lstrip("/")
+            if directory.is_dir():
+                directories.append(directory)
+        return directories
 
     def is_here(self) -> bool:
         """Whether `pid` belongs to this container on this machine."""

@@ -26,7 +26,7 @@ import msgspec
 
 from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.linux.control import Control
-from splitbrain.harness.environments.linux.node_image import CONNECT, HEARD_FOLDER, PROBE_PORT, TELL_LINKS
+from splitbrain.harness.environments.linux.node_image import CONNECT, HEARD_DIRECTORY, PROBE_PORT, TELL_LINKS
 from splitbrain.harness.environments.linux.rules import (
     SAVE,
     CountsPackets,
@@ -109,7 +109,7 @@ class IptablesNet(CountsPackets):
         """Whether anything from the source arrives: a datagram at any address, or a connection to the product."""
         addresses = (await self._find_addresses())[destination]
         probe = secrets.token_hex(8)
-        heard_file = f"{HEARD_FOLDER}/{probe}"
+        heard_file = f"{HEARD_DIRECTORY}/{probe}"
         await self._control.check(source, ["bash", "-c", SEND_PROBE, probe, *addresses], repeatable=True)
         for pause_s in LISTEN_S:
             await asyncio.sleep(pause_s)

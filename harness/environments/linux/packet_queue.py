@@ -24,6 +24,6 @@ def why_no_queue() -> str | None:
     """Why this machine's kernel cannot queue packets; None if it can, or if testing it would need root."""
     if os.geteuid() != 0 or shutil.which("unshare") is None:
         return None
-    command = ["unshare", "--net", sys.executable, "-I", "-S", "-c", QUEUE_TRIAL, str(node_image.FOLDER)]
+    command = ["unshare", "--net", sys.executable, "-I", "-S", "-c", QUEUE_TRIAL, str(node_image.DIRECTORY)]
     result = subprocess.run(command, capture_output=True, timeout=20, env=MINIMAL_ENVIRONMENT, check=False)  # noqa: S603 (no shell)
     return None if result.returncode == 0 else f"this kernel {NO_QUEUE}"

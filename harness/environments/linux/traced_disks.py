@@ -95,7 +95,7 @@ class TracedDisks(ABC):
         assert kind in ("truncate", "bitflip"), kind
         damage: Mapping[str, Any] = json.loads(await self._run_disk_tool(node, kind, path, str(amount), str(seed)))
         if not damage:
-            raise InfrastructureError(f"{node}: no file in its data folder matches {path!r}, so none was damaged.")
+            raise InfrastructureError(f"{node}: no file in its data directory matches {path!r}, so none was damaged.")
         offsets = ", ".join(map(str, damage["places"]))
         if kind == "truncate":
             return f"{damage['file']}: cut to {offsets} of {damage['size']} bytes"
@@ -122,7 +122,7 @@ class TracedDisks(ABC):
 
     @abstractmethod
     async def _trace(self, node: str, verb: str) -> str:
-        """Run a verb of `sync_faults.py` that takes the data folder and the server's processes."""
+        """Run a verb of `sync_faults.py` that takes the data directory and the server's processes."""
 
     @abstractmethod
     async def _run_sync_faults(self, node: str, *arguments: str) -> str:
@@ -130,7 +130,7 @@ class TracedDisks(ABC):
 
     @abstractmethod
     async def _run_disk_tool(self, node: str, verb: str, *arguments: str) -> str:
-        """Run a verb of `disk_tool.py` on a node's data folder, and return its output."""
+        """Run a verb of `disk_tool.py` on a node's data directory, and return its output."""
 
     @abstractmethod
     async def _run_blocking(self, function: Callable[[], Result]) -> Result:

@@ -1,21 +1,22 @@
-"""Runs beside a volume: remembers what its folders held since their last sync, and restores that at a power failure.
+"""Runs beside a volume: remembers what its directories held since their last sync, and restores that at a power failure.
 
     python3 unsynced_names.py /var/tmp/…/n1/disk/data
 
 It watches until it reads a seed, when the server must be gone. Then it undoes changes of names, prints one JSON object
-and ends: {"undone": ["the folder wal was not synced: log-2 gone"]}, or {"blind": "why it cannot see syncs"}.
+and ends: {"undone": ["the directory wal was not synced: log-2 gone"]}, or {"blind": "why it cannot see syncs"}.
 
-POSIX makes a creation, a rename or a removal durable only when its folder is synced. ext4 does so at any sync, and so
-hides a missing one. So this program lists each folder whenever it has changed, and forgets the listings at each sync of
-the folder. Each listing that is left is a state that the folder really had after its last sync. An open descriptor
-keeps the content of a removed file. The kernel's tracepoints report the syncs, so it does not matter who asks for one,
-or how.
+POSIX makes a creation, a rename or a removal durable only when its directory is synced. ext4 does so at any sync, and
+so hides a missing one. So this program lists each directory whenever it has changed, and forgets the listings at each
+sync of the directory. Each listing that is left is a state that the directory really had after its last sync. An open
+descriptor keeps the content of a removed file. The kernel's tracepoints report the syncs, so it does not matter who
+asks for one, or how.
 
 Limits, all on the kind side:
-- The changes of one folder are kept in their order, and none older than AGE_S_MAX is undone.
+- The changes of one directory are kept in their order, and none older than AGE_S_MAX is undone.
 - A state that lasted less than POLL_S may be missed.
-- A move between folders and the removal of a folder are not undone, nor is anything before them in that folder. But
-  a file that was made in one folder and moved to another may be gone, if neither has been synced since it was made.
+- A move between directories and the removal of a directory are not undone, nor is anything before them in that
+  directory. But a file that was made in one directory and moved to another may be gone, if neither has been synced
+  since it was made.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ POLL_S = 0.02
 PROCESSOR_SHARE_MAX = 0.05
 LISTINGS_MAX = 16
 OLDEST_SHARE = 0.6
-"""How often a folder loses all that it may lose."""
+"""How often a directory loses all that it may lose."""
 
 # The names of these constants are the kernel's.
 PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241, "riscv64": 241}
@@ -67,14 +68,14 @@ RAW_OFFSET = 12
 LIBC = ctypes.CDLL(None, use_errno=True)
 
 Names = dict[str, int]
-"""The inode of each name in a folder."""
+"""The inode of each name in a directory."""
 
 
 # ── seeing syncs ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 class Sync(NamedTuple):
-    """The inode of a file or folder that was synced, and that of the folder in which it was."""
+    """The inode of a file or directory that was synced, and that of the directory in which it was."""
 
     inode: int
     parent: int
@@ -161,15 +162,15 @@ def _path_of(descriptor: int) -> Path:
 
 @dataclass
 class Listing:
-    """A state of a folder, and when it was first and last seen, on the monotonic clock."""
+    """A state of a directory, and when it was first and last seen, on the monotonic clock."""
 
     names: Names
     first_seen_s: float
     seen_s: float
 
 
-class Folders:
-    """The states that the folders below `top` have had since each was last synced. Folders are known by inode."""
+class Directories:
+    """The states that the directories below `top` have had since each was last synced. Directories are known by inode."""
 
     def __init__(self, top: Path) -> None:
         self._top = top
@@ -177,68 +178,68 @@ class Folders:
         self._held = {self._top_inode: os.open(top, os.O_PATH)}
         """A descriptor for each inode of a listing. It keeps the content, and keeps the number from being reused."""
         self._listings: dict[int, list[Listing]] = {self._top_inode: []}
-        """By folder, oldest first."""
+        """By directory, oldest first."""
         self._listed_ns: dict[int, int] = {}
-        """By folder, the time of its last change, if its newest listing certainly shows that change."""
+        """By directory, the time of its last change, if its newest listing certainly shows that change."""
         self._homes: dict[int, set[int]] = {}
-        """By inode, the folders in which it was seen."""
+        """By inode, the directories in which it was seen."""
         self._has_forgotten = False
 
     def note_sync(self, sync: Sync) -> None:
         """Forget the states that a sync has made impossible."""
         self._homes.setdefault(sync.inode, set()).add(sync.parent)
-        for folder in list(self._listings) if sync == EVERYTHING else [sync.inode]:
-            if folder in self._listings:
-                self._listings[folder] = []
-                self._listed_ns.pop(folder, None)
+        for directory in list(self._listings) if sync == EVERYTHING else [sync.inode]:
+            if directory in self._listings:
+                self._listings[directory] = []
+                self._listed_ns.pop(directory, None)
                 self._has_forgotten = True
 
     def look(self) -> None:
-        """List the folders that have changed, and those that are new."""
+        """List the directories that have changed, and those that are new."""
         done: set[int] = set()
         while waiting := self._listings.keys() - done:
-            for folder in waiting:
+            for directory in waiting:
                 with contextlib.suppress(FileNotFoundError):  # a name went meanwhile; the next look tries again
-                    self._list(folder)
-                self._forget_old(self._listings[folder])
+                    self._list(directory)
+                self._forget_old(self._listings[directory])
             done |= waiting
         if self._has_forgotten:
             self._release()
 
     def look_last(self) -> bool:
-        """List all folders, now that nothing writes any more. Returns whether one has an earlier state."""
+        """List all directories, now that nothing writes any more. Returns whether one has an earlier state."""
         self._listed_ns.clear()
         self.look()
         return any(len(listings) > 1 for listings in self._listings.values())
 
     def undo(self, generator: random.Random) -> list[str]:
-        """Put each folder into one of its states, and describe what has changed. Call `look_last` first."""
+        """Put each directory into one of its states, and describe what has changed. Call `look_last` first."""
         descriptions = []
-        for folder, listings in self._listings.items():
-            if len(listings) < 2 or os.fstat(self._held[folder]).st_nlink == 0:
+        for directory, listings in self._listings.items():
+            if len(listings) < 2 or os.fstat(self._held[directory]).st_nlink == 0:
                 continue
             now = listings[-1].names
-            states = [listing.names for listing in listings if self._can_restore(folder, now, listing)]
+            states = [listing.names for listing in listings if self._can_restore(directory, now, listing)]
             state = states[0] if generator.random() < OLDEST_SHARE else generator.choice(states)
-            if state != now and self._restore(folder, now, state):
-                place = os.path.relpath(_path_of(self._held[folder]).readlink(), self._top.resolve())
+            if state != now and self._restore(directory, now, state):
+                place = os.path.relpath(_path_of(self._held[directory]).readlink(), self._top.resolve())
                 descriptions.append(describe_undoing(place, now, state))
         return descriptions
 
-    def _list(self, folder: int) -> None:
-        listings = self._listings[folder]
-        descriptor = self._held[folder]
+    def _list(self, directory: int) -> None:
+        listings = self._listings[directory]
+        descriptor = self._held[directory]
         changed_ns = os.fstat(descriptor).st_ctime_ns
-        if self._listed_ns.get(folder) == changed_ns:
+        if self._listed_ns.get(directory) == changed_ns:
             listings[-1].seen_s = time.monotonic()
             return
         is_settled = time.time_ns() - changed_ns > POLL_S * 1e9  # within one tick, a second change leaves no trace
         names = _read_names(descriptor)
         for name, inode in names.items():
-            if inode not in self._held and not self._hold(folder, name, inode):
+            if inode not in self._held and not self._hold(directory, name, inode):
                 return
-            self._homes.setdefault(inode, set()).add(folder)
-        if _read_names(descriptor) != names:  # the folder may never have been in that state
+            self._homes.setdefault(inode, set()).add(directory)
+        if _read_names(descriptor) != names:  # the directory may never have been in that state
             return
         now_s = time.monotonic()
         if listings and listings[-1].names == names:
@@ -246,11 +247,11 @@ class Folders:
         else:
             listings.append(Listing(names, first_seen_s=now_s, seen_s=now_s))
         if is_settled:
-            self._listed_ns[folder] = changed_ns
+            self._listed_ns[directory] = changed_ns
 
-    def _hold(self, folder: int, name: str, inode: int) -> bool:
+    def _hold(self, directory: int, name: str, inode: int) -> bool:
         """Open an inode; False if the name means another by now."""
-        descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=self._held[folder])
+        descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=self._held[directory])
         status = os.fstat(descriptor)
         if status.st_ino != inode:
             os.close(descriptor)
@@ -281,11 +282,11 @@ class Folders:
                 for facts in (self._listings, self._listed_ns, self._homes):
                     facts.pop(inode, None)
 
-    def _can_restore(self, folder: int, now: Names, listing: Listing) -> bool:
-        """Whether a folder can go back to a state without regard to the other folders."""
+    def _can_restore(self, directory: int, now: Names, listing: Listing) -> bool:
+        """Whether a directory can go back to a state without regard to the other directories."""
         state = listing.names
         moved = [inode for _, inode in now.items() ^ state.items() if self._has_moved(inode)]
-        if not all(self._was_never_durable(inode, folder, listing) for inode in moved):
+        if not all(self._was_never_durable(inode, directory, listing) for inode in moved):
             return False
         for inode in set(state.values()) - set(now.values()):
             status = os.fstat(self._held[inode])
@@ -294,11 +295,11 @@ class Folders:
                 return False
         return True
 
-    def _was_never_durable(self, inode: int, folder: int, listing: Listing) -> bool:
-        """Whether a file came to a folder after this state of it, from one that had not made its name durable."""
-        sources = self._homes.get(inode, set()) - {folder}
-        is_folder = inode in self._listings
-        if is_folder or len(sources) != 1 or inode in listing.names.values():
+    def _was_never_durable(self, inode: int, directory: int, listing: Listing) -> bool:
+        """Whether a file came to a directory after this state of it, from one that had not made its name durable."""
+        sources = self._homes.get(inode, set()) - {directory}
+        is_directory = inode in self._listings
+        if is_directory or len(sources) != 1 or inode in listing.names.values():
             return False
         source_listings = self._listings.get(sources.pop())
         if not source_listings:
@@ -308,15 +309,15 @@ class Folders:
         return inode not in oldest.names.values() and oldest.first_seen_s <= listing.seen_s
 
     def _has_moved(self, inode: int) -> bool:
-        """Whether this, or anything in it, was seen in two folders."""
+        """Whether this, or anything in it, was seen in two directories."""
         if len(self._homes.get(inode, ())) > 1:
             return True
         listings = self._listings.get(inode)
         return any(map(self._has_moved, listings[-1].names.values())) if listings else False
 
-    def _restore(self, folder: int, now: Names, state: Names) -> bool:
-        """Give a folder the names of a state. Returns False, and changes nothing, if the disk has no room for that."""
-        path = _path_of(self._held[folder])
+    def _restore(self, directory: int, now: Names, state: Names) -> bool:
+        """Give a directory the names of a state. Returns False, and changes nothing, if the disk has no room for that."""
+        path = _path_of(self._held[directory])
         present = {inode: name for name, inode in now.items()}
         returning = dict(state.items() - now.items())
         with tempfile.TemporaryDirectory(dir=self._top.parent) as staging:
@@ -368,10 +369,10 @@ def _sync(path: Path) -> None:
 
 
 def describe_undoing(place: str, now: Names, state: Names) -> str:
-    """Say how a folder differs after it went back to a state.
+    """Say how a directory differs after it went back to a state.
 
     >>> describe_undoing("wal", {"log": 2, "b": 3, "c": 4}, {"log": 1, "log.tmp": 2})
-    'the folder wal was not synced: b and 1 more gone, log.tmp back, log as before'
+    'the directory wal was not synced: b and 1 more gone, log.tmp back, log as before'
     """
     changes = {
         "gone": now.keys() - state.keys(),
@@ -383,18 +384,18 @@ def describe_undoing(place: str, now: Names, state: Names) -> str:
         if names:
             others = f" and {len(names) - 1} more" if len(names) > 1 else ""
             parts.append(f"{min(names)}{others} {change}")
-    folder = "the data folder" if place == "." else f"the folder {place}"
-    return f"{folder} was not synced: {', '.join(parts)}"
+    directory = "the data directory" if place == "." else f"the directory {place}"
+    return f"{directory} was not synced: {', '.join(parts)}"
 
 
 # ── the program ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 class Watcher:
-    """Follows the folders of a volume. Raises OSError if their syncs cannot be seen."""
+    """Follows the directories of a volume. Raises OSError if their syncs cannot be seen."""
 
     def __init__(self, top: Path) -> None:
-        self.folders = Folders(top)
+        self.directories = Directories(top)
         self._mount_point = top.parent
         device = top.stat().st_dev
         self._tracepoints = [Tracepoint("ext4_sync_file_enter", device), Tracepoint("ext4_sync_fs", device)]
@@ -406,13 +407,13 @@ class Watcher:
         while not select.select([sys.stdin], [], [], pause_s)[0]:
             began_s = time.process_time()
             self._read_syncs()  # before the look, so that every listing that stays was made after the last sync began
-            self.folders.look()
+            self.directories.look()
             pause_s = max(POLL_S, (time.process_time() - began_s) / PROCESSOR_SHARE_MAX)
         self._read_syncs()
-        if not self.folders.look_last():
+        if not self.directories.look_last():
             return False  # and sync nothing: ext4 would commit the sizes of appends, which could then not be cut
         self._try_sync()
-        return self.folders.look_last()
+        return self.directories.look_last()
 
     def _try_sync(self) -> None:
         """Check that syncs are reported. Another program's filter on a tracepoint would hide them."""
@@ -423,7 +424,7 @@ class Watcher:
     def _read_syncs(self) -> set[int]:
         syncs = {sync for tracepoint in self._tracepoints for sync in tracepoint.read()}
         for sync in syncs:
-            self.folders.note_sync(sync)
+            self.directories.note_sync(sync)
         return {sync.inode for sync in syncs}
 
 
@@ -440,7 +441,7 @@ def main(data: str) -> dict[str, list[str] | str]:
     seed = sys.stdin.readline()
     if not (seed and can_undo):
         return {"undone": []}
-    undone = watcher.folders.undo(random.Random(int(seed)))  # noqa: S311 - it is not for secrets
+    undone = watcher.directories.undo(random.Random(int(seed)))  # noqa: S311 - it is not for secrets
     _sync(top.parent)  # ext4 commits all changes of names with it
     return {"undone": undone}
 

@@ -1,15 +1,15 @@
 """A private disk for a node that can fail like a real one: an ext4 file system in a file, on a loop device.
 
-    /var/tmp/splitbrain-<run>-<token>/n1.image       the file system; the folder is in the ledger
-    /var/tmp/splitbrain-<run>-<token>/n1/disk        where it is mounted; the server's data is in its folder `data`
+    /var/tmp/splitbrain-<run>-<token>/n1.image       the file system; the directory is in the ledger
+    /var/tmp/splitbrain-<run>-<token>/n1/disk        where it is mounted; the server's data is in its directory `data`
 
-The folder `n1` is a shared mount. The node's container has it with the propagation "slave", so it sees the file system
-come and go. The product's container is new at every start, and mounts the folder `data` as it is at that time. The
-ledger unmounts what a killed harness leaves behind.
+The directory `n1` is a shared mount. The node's container has it with the propagation "slave", so it sees the file
+system come and go. The product's container is new at every start, and mounts the directory `data` as it is at that
+time. The ledger unmounts what a killed harness leaves behind.
 
 Power loss uses ext4's shutdown ioctl without flushing the journal: nothing more reaches the disk, and unsynced data is
 lost. The next mount replays the journal, as after a real power loss. That is kinder than POSIX demands. So before it,
-`unsynced_names.py` undoes changes of folders that were not synced, and after it a part of the lost data is written
+`unsynced_names.py` undoes changes of directories that were not synced, and after it a part of the lost data is written
 again (`torn_writes.py`).
 
 Another mount namespace may hold a copy of the mount. The dead file system then lives on, and would be mounted again in
@@ -50,7 +50,7 @@ SIZE_BYTES: Final = 8 << 30
 """Only what is written takes up space. A server that fills a small disk by itself would be blamed for its exit."""
 DISK: Final = "disk"
 DATA: Final = f"{DISK}/data"
-"""Where the server's data is below the node's folder."""
+"""Where the server's data is below the node's directory."""
 FILLER: Final = "filler"
 TOUCHED: Final = "touched"
 BLOCK_BYTES: Final = 4096
@@ -68,10 +68,10 @@ COMPARED_FILES_MAX: Final = 100
 MOUNT_OPTIONS: Final = "loop,errors=remount-ro,noauto_da_alloc,nobarrier"
 """Without noauto_da_alloc, ext4 makes up for a missing fsync before a rename. Barriers would sync the image file."""
 UNDOING_SHARE: Final = 0.8
-"""How often we choose the names that are lost. Otherwise ext4 does, which also loses moves between folders."""
+"""How often we choose the names that are lost. Otherwise ext4 does, which also loses moves between directories."""
 UNDO_S: Final = 60.0
 PHRASES_MAX: Final = 3
-"""How many torn files, and how many folders, the evidence names."""
+"""How many torn files, and how many directories, the evidence names."""
 
 
 class File(NamedTuple):
@@ -92,29 +92,29 @@ def why_no_loop_device() -> str:
 
 
 def plan_volumes(ledger: Ledger, nodes: Sequence[str]) -> dict[str, Volume]:
-    """A volume for each node, not yet made, in a new folder that the ledger removes."""
-    folder = ledger.make_folder(Path(os.environ.get("SPLITBRAIN_VOLUMES") or "/var/tmp"))  # noqa: S108 (ours alone)
-    return {node: Volume(node, folder) for node in nodes}
+    """A volume for each node, not yet made, in a new directory that the ledger removes."""
+    directory = ledger.make_directory(Path(os.environ.get("SPLITBRAIN_VOLUMES") or "/var/tmp"))  # noqa: S108 (ours alone)
+    return {node: Volume(node, directory) for node in nodes}
 
 
 class Volume:
     """One node's disk. All methods block.
 
     Args:
-        folder: An existing folder for all disks of the run.
+        directory: An existing directory for all disks of the run.
     """
 
-    def __init__(self, node: str, folder: Path) -> None:
+    def __init__(self, node: str, directory: Path) -> None:
         self.node = node
-        self.image = folder / f"{node}.image"
-        self.folder = folder / node
-        self._mount_point = self.folder / DISK
+        self.image = directory / f"{node}.image"
+        self.directory = directory / node
+        self._mount_point = self.directory / DISK
         self._watches_names = False
         self._watcher: subprocess.Popen[str] | None = None
 
     @property
-    def parent_folder(self) -> Path:
-        """The folder in which all runs keep their disks. An image is sparse, so it grows as it is written."""
+    def parent_directory(self) -> Path:
+        """The directory in which all runs keep their disks. An image is sparse, so it grows as it is written."""
         return self.image.parent.parent
 
     def make(self) -> None:
@@ -122,15 +122,15 @@ class Volume:
         try:
             with self.image.open("wb") as file:
                 file.truncate(SIZE_BYTES)
-            self.folder.mkdir()
+            self.directory.mkdir()
         except OSError as error:
             raise InfrastructureError(f"{self.node}: {self.image} cannot be made: {error.strerror}.") from error
         self._run("mkfs.ext4", "-q", "-F", "-m", "0", "-E", "lazy_journal_init=1", str(self.image))
-        self._run("mount", "--bind", str(self.folder), str(self.folder))
-        self._run("mount", "--make-shared", str(self.folder))
+        self._run("mount", "--bind", str(self.directory), str(self.directory))
+        self._run("mount", "--make-shared", str(self.directory))
         self._mount_point.mkdir()
         self.mount()
-        (self.folder / DATA).mkdir()
+        (self.directory / DATA).mkdir()
         self._run("sync", "--file-system", str(self._mount_point))
 
     def mount(self) -> None:
@@ -161,7 +161,7 @@ class Volume:
     def resume_watcher(self) -> None:
         """Start `unsynced_names.py`, if names are to be watched and it does not run. It ends with this process."""
         if self._watches_names and self._watcher is None:
-            command = [sys.executable, "-I", "-S", unsynced_names.__file__, str(self.folder / DATA)]
+            command = [sys.executable, "-I", "-S", unsynced_names.__file__, str(self.directory / DATA)]
             self._watcher = subprocess.Popen(  # noqa: S603 - our own program
                 command,
                 stdin=subprocess.PIPE,
@@ -292,12 +292,12 @@ class Volume:
             reason = output[-300:] if isinstance(error, ValueError) else "it took too long"
             raise InfrastructureError(f"{self.node}: its names could not be undone: {reason}") from error
         if "blind" in answer:
-            return [], f"only ext4 lost names, because the syncs of folders cannot be seen here ({answer['blind']})"
+            return [], f"only ext4 lost names, because the syncs of directories cannot be seen here ({answer['blind']})"
         return answer["undone"], ""
 
     def _tear(self, name: str, written: bytes, random: Random) -> str:
         """Write a part of what a file has lost again. Returns a phrase that says so, or "" if that is none or all."""
-        path = self.folder / DATA / name
+        path = self.directory / DATA / name
         pieces = choose_kept_pieces(_read_start(path, len(written)), written, random)
         if not pieces:
             return ""
@@ -331,14 +331,14 @@ class Volume:
         finally:
             os.close(descriptor)
 
-    def _list_files(self, folder: str = "") -> dict[str, os.DirEntry[str]]:
-        """List the regular files by their names below the data folder, without a system call for each."""
+    def _list_files(self, directory: str = "") -> dict[str, os.DirEntry[str]]:
+        """List the regular files by their names below the data directory, without a system call for each."""
         files = {}
-        for entry in sorted(os.scandir(self.folder / DATA / folder), key=lambda entry: entry.name):
+        for entry in sorted(os.scandir(self.directory / DATA / directory), key=lambda entry: entry.name):
             if entry.is_dir(follow_symlinks=False):
-                files.update(self._list_files(f"{folder}{entry.name}/"))
+                files.update(self._list_files(f"{directory}{entry.name}/"))
             elif entry.is_file(follow_symlinks=False):
-                files[folder + entry.name] = entry
+                files[directory + entry.name] = entry
         return files
 
     def _read_files(self) -> dict[str, File]:
@@ -381,11 +381,11 @@ def thaw_disks(run_id: str) -> None:
     for mount in map(Path, list_mounts_below("/")):
         if mount.name != DISK:
             continue
-        node_folder = mount.parent
-        run_folder = node_folder.parent
-        if run_folder.name.startswith(f"splitbrain-{run_id}-"):
+        node_directory = mount.parent
+        run_directory = node_directory.parent
+        if run_directory.name.startswith(f"splitbrain-{run_id}-"):
             with contextlib.suppress(PermissionError):  # it belongs to another user
-                Volume(node_folder.name, run_folder).thaw()
+                Volume(node_directory.name, run_directory).thaw()
 
 
 def count_lost_bytes(before: Mapping[str, bytes], after: Mapping[str, bytes]) -> int:

@@ -20,11 +20,11 @@ from splitbrain.harness.environments.clock_methods import (
     find_lacking_clocks,
     uses_faketime,
 )
-from splitbrain.harness.environments.linux.node_image import FOLDER, faketime_clocks, process_clocks
+from splitbrain.harness.environments.linux.node_image import DIRECTORY, faketime_clocks, process_clocks
 from splitbrain.harness.environments.local.node import LocalNode
 from splitbrain.interfaces.system import System
 
-LIBFAKETIME_FOLDERS: Final = ("usr/lib*/faketime", "usr/lib/*/faketime", "usr/local/lib/faketime")
+LIBFAKETIME_DIRECTORIES: Final = ("usr/lib*/faketime", "usr/lib/*/faketime", "usr/local/lib/faketime")
 """Where distributions and `make install` put it, as globs below the root."""
 
 
@@ -40,16 +40,16 @@ def find_lacking_local_clocks(options: Mapping[str, Any], system: System | None)
 
 def find_libfaketime() -> Path | None:
     """The installed library; None if there is none."""
-    for folder in LIBFAKETIME_FOLDERS:
-        for library in Path("/").glob(f"{folder}/{faketime_clocks.LIBRARY}"):
+    for directory in LIBFAKETIME_DIRECTORIES:
+        for library in Path("/").glob(f"{directory}/{faketime_clocks.LIBRARY}"):
             return library
     return None
 
 
-def compile_clock_functions(folder: Path) -> bytes:
-    """Compile `vdso.c` in a folder, and return the code. Raises InfrastructureError if gcc fails."""
-    code = folder / "vdso.bin"
-    commands.check(["gcc", "@vdso.flags", "-o", str(code), "vdso.c"], folder=FOLDER, timeout_s=60.0)
+def compile_clock_functions(directory: Path) -> bytes:
+    """Compile `vdso.c` in a directory, and return the code. Raises InfrastructureError if gcc fails."""
+    code = directory / "vdso.bin"
+    commands.check(["gcc", "@vdso.flags", "-o", str(code), "vdso.c"], directory=DIRECTORY, timeout_s=60.0)
     return code.read_bytes()
 
 
@@ -120,19 +120,19 @@ class LocalFaketimeClocks:
 
     Args:
         nodes: By name.
-        folder: The run's folder, which gets the compiled preload.c and each node's offset.
+        directory: The run's directory, which gets the compiled preload.c and each node's offset.
     """
 
-    def __init__(self, nodes: Mapping[str, LocalNode], folder: Path) -> None:
+    def __init__(self, nodes: Mapping[str, LocalNode], directory: Path) -> None:
         self._nodes = nodes
-        self._folder = folder
-        self._files = {node: folder / f"clock-{node}.offset" for node in nodes}
+        self._directory = directory
+        self._files = {node: directory / f"clock-{node}.offset" for node in nodes}
 
     def preload(self) -> None:
         """Make the programs load libfaketime from now on. Blocks. Raises InfrastructureError if gcc fails."""
-        preload = self._folder / "preload.so"
+        preload = self._directory / "preload.so"
         command = ["gcc", "-O2", "-shared", "-fPIC", "-pthread", "-o", str(preload), "preload.c", "-ldl", "-lrt"]
-        commands.check(command, folder=FOLDER, timeout_s=60.0)
+        commands.check(command, directory=DIRECTORY, timeout_s=60.0)
         preload.chmod(0o755)
         for name, node in self._nodes.items():
             faketime_clocks.write_offset(self._files[name], 0)

@@ -51,7 +51,7 @@ class LocalDisks(TracedDisks):
         return await self._run_sync_faults(node, verb, data, *map(str, local_node.list_processes()))
 
     async def _run_sync_faults(self, node: str, *arguments: str) -> str:
-        return await self._run_program(sync_faults, str(self._nodes[node].folder), *arguments)
+        return await self._run_program(sync_faults, str(self._nodes[node].directory), *arguments)
 
     async def _run_disk_tool(self, node: str, verb: str, *arguments: str) -> str:
         return await self._run_program(disk_tool, verb, self._nodes[node].data, *arguments)

@@ -1,4 +1,4 @@
-"""The `local` environment: each node is a folder, installed programs and, if we are root, a network namespace.
+"""The `local` environment: each node is a directory, installed programs and, if we are root, a network namespace.
 
     async with LocalEnvironment().cluster(system, ("n1", "n2", "n3"), options, run_id) as cluster:
         await cluster.processes.kill("n2")
@@ -122,13 +122,13 @@ class LocalEnvironment(Environment):
         self.preflight(system)
         async with AsyncExitStack() as stack:
             ledger = stack.enter_context(Ledger(run_id))
-            folder = ledger.make_folder()
+            directory = ledger.make_directory()
 
             # Make the network and the disks.
             namespaces = None
             net = None
             if not self.no_net:
-                namespaces = NodeNamespaces(run_id, nodes, folder)
+                namespaces = NodeNamespaces(run_id, nodes, directory)
                 stack.callback(namespaces.down)
                 await run_to_completion(namespaces.up, ledger)
                 namespaces.listen()
@@ -143,12 +143,12 @@ class LocalEnvironment(Environment):
 
             # Start the nodes. libfaketime must be set up first, because programs load it when they start.
             is_traced = CRASH_POINTS in self.needs
-            local_nodes = _build_nodes(system, nodes, options, folder, namespaces, volumes, is_traced=is_traced)
+            local_nodes = _build_nodes(system, nodes, options, directory, namespaces, volumes, is_traced=is_traced)
             for node in local_nodes.values():
                 stack.callback(node.end_all)
             faketime = None
             if "clocks" in self.needs and self.preloads_clocks(options):
-                faketime = LocalFaketimeClocks(local_nodes, folder)
+                faketime = LocalFaketimeClocks(local_nodes, directory)
                 await run_to_completion(faketime.preload)
             members = await stack.enter_async_context(start_nodes(list(local_nodes.values())))
 
@@ -161,7 +161,7 @@ class LocalEnvironment(Environment):
             if faketime is not None:
                 cluster.clocks = faketime
             elif "clocks" in self.needs:
-                code = await run_to_completion(compile_clock_functions, folder)
+                code = await run_to_completion(compile_clock_functions, directory)
                 clocks = LocalClocks(local_nodes, code)
                 cluster.clocks = clocks
                 follower = asyncio.create_task(clocks.follow_new_processes())
@@ -179,29 +179,29 @@ class LocalCluster(SupervisedCluster[LocalNode]):
         first_log, *_ = self.by_name[node].logs.values()
         return read_tail(first_log)
 
-    async def collect_logs(self, folder: Path) -> None:
-        """Copy each log to `folder/<node>/<program>.log`; one that cannot be read is named in `missing.txt`."""
+    async def collect_logs(self, directory: Path) -> None:
+        """Copy each log to `directory/<node>/<program>.log`; one that cannot be read is named in `missing.txt`."""
         for name, node in self.by_name.items():
-            (folder / name).mkdir(parents=True, exist_ok=True)
+            (directory / name).mkdir(parents=True, exist_ok=True)
             for log in node.logs.values():
                 try:
-                    shutil.copyfile(log, folder / name / log.name)
+                    shutil.copyfile(log, directory / name / log.name)
                 except OSError as error:
                     reason = f"The logs of {name} could not be read: {error}\n"
-                    (folder / name / MISSING_LOG).write_text(reason, encoding="utf-8")
+                    (directory / name / MISSING_LOG).write_text(reason, encoding="utf-8")
 
 
 def _build_nodes(
     system: System,
     names: Sequence[str],
     options: Mapping[str, Any],
-    folder: Path,
+    directory: Path,
     namespaces: NodeNamespaces | None,
     volumes: Mapping[str, Volume],
     *,
     is_traced: bool,
 ) -> dict[str, LocalNode]:
-    """Give each node an address and a folder."""
+    """Give each node an address and a directory."""
     free_ports = []
     if namespaces is None:
         free_ports = _find_free_ports(len(names) * len(system.ports))
@@ -221,7 +221,7 @@ def _build_nodes(
             name=name,
             host=host,
             ports=ports,
-            folder=folder / name,
+            directory=directory / name,
             prefix=prefix,
             volume=volumes.get(name),
             is_traced=is_traced,

@@ -31,13 +31,13 @@ from splitbrain.base.ledger import Ledger, LedgerEntry
 from splitbrain.base.workers import end_with_parent
 from splitbrain.harness.environments.linux.control import Control, ThreadedRemote
 from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT
-from splitbrain.harness.environments.linux.node_image import FOLDER as NODE_FOLDER
+from splitbrain.harness.environments.linux.node_image import DIRECTORY as NODE_DIRECTORY
 from splitbrain.harness.environments.ssh_connection import CompletedCommand
 
 CHAINS: Final = {"filter": "INPUT", "raw": "PREROUTING"}
 """Tables of the packet filter that have our chain, and where it is called from."""
 PROGRAMS: Final = ("ip", "iptables", "iptables-restore", "bash")
-LISTENER: Final = NODE_FOLDER / "probe_listener.py"
+LISTENER: Final = NODE_DIRECTORY / "probe_listener.py"
 UNSHARE: Final = ("unshare", "--user", "--map-root-user", "--net", "--mount")
 APPARMOR_SETTING: Final = "kernel.apparmor_restrict_unprivileged_userns"
 """Ubuntu 24.04 turns it on. A user can then make a user namespace, but has no privileges in it."""
@@ -128,12 +128,12 @@ class NodeNamespaces:
         addresses: The IP address of each node; known after `up`.
     """
 
-    def __init__(self, run_id: str, nodes: Sequence[str], folder: Path) -> None:
+    def __init__(self, run_id: str, nodes: Sequence[str], directory: Path) -> None:
         digest = hashlib.sha256(run_id.encode()).digest()
         # The run's id determines the names of the links and the first subnet to try, so concurrent runs rarely collide.
         self._token = digest.hex()[:6]
         self._run_id = run_id
-        self._folder = folder
+        self._directory = directory
         self._nodes = nodes
         self.addresses: dict[str, str] = {}
         self._listeners: list[subprocess.Popen[bytes]] = []
@@ -160,9 +160,9 @@ class NodeNamespaces:
     def listen(self) -> None:
         """Start a probe listener on each node. They die with the calling thread; see `workers.end_with_parent`."""
         for node in self._nodes:
-            heard_folder = self.heard_folder(node)
-            heard_folder.mkdir(parents=True)
-            command = [sys.executable, "-I", "-S", str(LISTENER), str(PROBE_PORT), str(heard_folder)]
+            heard_directory = self.heard_directory(node)
+            heard_directory.mkdir(parents=True)
+            command = [sys.executable, "-I", "-S", str(LISTENER), str(PROBE_PORT), str(heard_directory)]
             listener = subprocess.Popen(  # noqa: S603 - our own program
                 self.wrap_command(node, command),
                 stdin=subprocess.DEVNULL,
@@ -180,9 +180,9 @@ class NodeNamespaces:
         """The command line that runs a command on a node."""
         return [commands.find_program("ip") or "ip", "netns", "exec", self.namespace(node), *command]
 
-    def heard_folder(self, node: str) -> Path:
-        """The folder in which the node's listener records received probes."""
-        return self._folder / node / "probes" / "heard"
+    def heard_directory(self, node: str) -> Path:
+        """The directory in which the node's listener records received probes."""
+        return self._directory / node / "probes" / "heard"
 
     def down(self) -> None:
         """Stop the probe listeners."""
@@ -226,7 +226,10 @@ def make_control(namespaces: NodeNamespaces, threads: Executor) -> Control:
     """
 
     def call(node: str, arguments: Sequence[str], stdin: bytes, timeout_s: float) -> CompletedCommand:
-        paths = {"/opt/splitbrain/node": str(NODE_FOLDER), "/run/splitbrain": str(namespaces.heard_folder(node).parent)}
+        paths = {
+            "/opt/splitbrain/node": str(NODE_DIRECTORY),
+            "/run/splitbrain": str(namespaces.heard_directory(node).parent),
+        }
         command = list(arguments)
         for old, new in paths.items():
             command = [word.replace(old, new) for word in command]

@@ -1,6 +1,6 @@
-"""A node on this machine: a folder, and a process tree for each program.
+"""A node on this machine: a directory, and a process tree for each program.
 
-    <folder>/data/   <folder>/files/   <folder>/<program>.log
+    <directory>/data/   <directory>/files/   <directory>/<program>.log
 
 Each program runs under a keeper process, as on SSH machines (`harness/environments/server.py`). All keepers of a
 node share a pid namespace (`machine.py`), which ends with the harness, even if the harness is killed.
@@ -53,13 +53,13 @@ class LocalNode(SupervisedNode):
     """A node whose programs are processes of this machine.
 
     Args:
-        folder: Where the node keeps everything; it is created.
+        directory: Where the node keeps everything; it is created.
         prefix: The words that run a command in the node's network namespace; empty if it has none.
-        volume: The disk of its own that holds the data folder; None if it has none.
+        volume: The disk of its own that holds the data directory; None if it has none.
         is_traced: Whether to follow the file calls of the programs.
 
     Attributes:
-        folder: Where it keeps everything but a disk of its own.
+        directory: Where it keeps everything but a disk of its own.
         logs: Each program's log file.
         keepers: The parent process of each program that was started.
         machine: Its pid namespace, from its first command on; None where there can be none.
@@ -75,30 +75,30 @@ class LocalNode(SupervisedNode):
         name: str,
         host: str,
         ports: Mapping[str, int],
-        folder: Path,
+        directory: Path,
         prefix: Sequence[str],
         volume: Volume | None = None,
         is_traced: bool = False,
     ) -> None:
         if volume is None:
-            data = folder / "data"
+            data = directory / "data"
         else:
-            data = volume.folder / DATA
-        files = folder / "files"
+            data = volume.directory / DATA
+        files = directory / "files"
         super().__init__(system, options, name=name, host=host, ports=ports, data=str(data), files=str(files))
-        self.host_folders = [folder.parent.parent]
-        self._disk_folders: list[Path] = []
+        self.host_directories = [directory.parent.parent]
+        self._disk_directories: list[Path] = []
         if volume is not None:
-            self._disk_folders = [volume.folder.parent, volume.folder]
-            self.host_folders.append(volume.parent_folder)
-        self.logs = {program: folder / f"{program}.log" for program in system.programs}
+            self._disk_directories = [volume.directory.parent, volume.directory]
+            self.host_directories.append(volume.parent_directory)
+        self.logs = {program: directory / f"{program}.log" for program in system.programs}
         self.keepers: dict[str, subprocess.Popen[bytes]] = {}
         self.machine: Machine | None = None
         self.paused: set[str] = set()
         self.pausing = asyncio.Lock()
-        self.folder = folder
+        self.directory = directory
         self._is_traced = is_traced
-        self._tracer_state = str(folder / "file_calls.json")
+        self._tracer_state = str(directory / "file_calls.json")
         self._data = data
         self._prefix = prefix
         self._written: Files = {}
@@ -158,11 +158,11 @@ class LocalNode(SupervisedNode):
         require_installed(self.system, list_executables(starts))
         changed = {name: content for name, content in files.items() if self._written.get(name) != content}
         try:
-            await asyncio.to_thread(write_files, changed, self.folder / "files")
+            await asyncio.to_thread(write_files, changed, self.directory / "files")
             if any(start.user for start in starts) and server.has_other_users():
                 self._let_other_users_in()
-                server.give_folder(self.data, starts[0].user)
-                server.give_folder(self.files, starts[0].user)
+                server.give_directory(self.data, starts[0].user)
+                server.give_directory(self.files, starts[0].user)
         except OSError as error:
             raise InfrastructureError(f"{self.name}: its files cannot be written: {error}.") from error
         self._written = files
@@ -278,11 +278,11 @@ class LocalNode(SupervisedNode):
             )
 
     def _let_other_users_in(self) -> None:
-        """Let a program that runs as another user reach its folders. The run's folder cannot be listed."""
-        for folder in (self.folder.parent, self.folder, *self._disk_folders):
-            folder.chmod(0o711)
+        """Let a program that runs as another user reach its directories. The run's directory cannot be listed."""
+        for directory in (self.directory.parent, self.directory, *self._disk_directories):
+            directory.chmod(0o711)
         self._data.chmod(0o700)
-        (self.folder / "files").chmod(0o700)  # they may hold the run's password
+        (self.directory / "files").chmod(0o700)  # they may hold the run's password
 
 
 def _end(keeper: subprocess.Popen[bytes]) -> None:

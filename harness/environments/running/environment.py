@@ -57,11 +57,11 @@ class RunningCluster(Cluster):
     def address(self, node: str) -> tuple[str, int]:
         return self._addresses[node]
 
-    async def collect_logs(self, folder: Path) -> None:
+    async def collect_logs(self, directory: Path) -> None:
         """Leave an empty marker for each node: this environment has no access to logs."""
         for node in self.nodes:
-            (folder / node).mkdir(parents=True, exist_ok=True)
-            (folder / node / NO_ACCESS_TO_LOGS).touch()
+            (directory / node).mkdir(parents=True, exist_ok=True)
+            (directory / node / NO_ACCESS_TO_LOGS).touch()
 
 
 def parse_addresses(text: str) -> list[tuple[str, int]]:

@@ -69,10 +69,10 @@ class SimCluster(Cluster):
         lines = self._hosts[node].lines
         return lines[-1] if lines else ""
 
-    async def collect_logs(self, folder: Path) -> None:
-        """Write `folder/<node>/server.log`. Its last line gives the node's current state."""
+    async def collect_logs(self, directory: Path) -> None:
+        """Write `directory/<node>/server.log`. Its last line gives the node's current state."""
         for name, host in self._hosts.items():
-            path = folder / name / "server.log"
+            path = directory / name / "server.log"
             path.parent.mkdir(parents=True, exist_ok=True)
             lines = [*host.lines, f"{self._loop.time():.6f} now {host.state()}"]
             path.write_text("\n".join(lines) + "\n", encoding="utf-8")

@@ -9,9 +9,9 @@ in between. So a file can end up empty under its new name, as on a journaling fi
     disk.lose_power()             # 3, 2, 1 or 0: the bytes that are gone
     disk.read("log")              # FileNotFoundError, b"", b"a", b"ab", b"abc" or one of them with zeros to its size
 
-`sync` makes one file's content and all pending name changes durable, like syncing the file and its folder. The world's
-`survivors` and `torn` select the power-loss model. Its `names` decides whether name changes survive in order, as with a
-journal, or independently.
+`sync` makes one file's content and all pending name changes durable, like syncing the file and its directory. The
+world's `survivors` and `torn` select the power-loss model. Its `names` decides whether name changes survive in order,
+as with a journal, or independently.
 
 Limits: data never decays, and reads take no time. `disk_failures.py` has the failures of a running disk.
 """

@@ -72,7 +72,7 @@ def find_caller(frame: FrameType | None) -> tuple[str, str]:
     while frame is not None:
         code = frame.f_code
         if not code.co_filename.startswith(SIMULATION):
-            # site-packages can be a folder inside the standard library.
+            # site-packages can be a directory inside the standard library.
             if "site-packages" in code.co_filename or not code.co_filename.startswith(STANDARD_LIBRARY):
                 return f"{Path(code.co_filename).name}:{frame.f_lineno} in {code.co_name}", library_call
             library_call = f"{frame.f_globals.get('__name__')}.{code.co_qualname}"

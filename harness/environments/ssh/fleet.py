@@ -21,7 +21,7 @@ from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.linux.control import Control
 from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT
-from splitbrain.harness.environments.linux.node_image import FOLDER as NODE_FOLDER
+from splitbrain.harness.environments.linux.node_image import DIRECTORY as NODE_DIRECTORY
 from splitbrain.harness.environments.ssh.login import SshSettings
 from splitbrain.harness.environments.ssh.machines import SshMachine, key_by_name
 from splitbrain.harness.environments.ssh.node import SshNode
@@ -132,25 +132,25 @@ class Fleet:
 
 def _pack_helpers() -> bytes:
     """Build a tar of the helpers, to be unpacked at the root."""
-    paths = [Path(server.__file__), *(NODE_FOLDER / name for name in HELPERS)]
+    paths = [Path(server.__file__), *(NODE_DIRECTORY / name for name in HELPERS)]
     return pack_files({path.name: path for path in paths}, prefix="opt/splitbrain/node/")
 
 
 class SshCluster(SupervisedCluster[SshNode]):
     """Other machines, without clock or disk faults."""
 
-    async def collect_logs(self, folder: Path) -> None:
-        """Write the end of each log to `folder/<node>/<program>.log`, or the error to `missing.txt`."""
-        await asyncio.gather(*(self._collect(node, folder / node) for node in self.nodes))
+    async def collect_logs(self, directory: Path) -> None:
+        """Write the end of each log to `directory/<node>/<program>.log`, or the error to `missing.txt`."""
+        await asyncio.gather(*(self._collect(node, directory / node) for node in self.nodes))
 
-    async def _collect(self, node: str, folder: Path) -> None:
-        await asyncio.to_thread(folder.mkdir, parents=True, exist_ok=True)
+    async def _collect(self, node: str, directory: Path) -> None:
+        await asyncio.to_thread(directory.mkdir, parents=True, exist_ok=True)
         try:
             for program in self.by_name[node].programs:
                 text = await self.by_name[node].read_log(program)
-                (folder / f"{program}.log").write_text(text, encoding="utf-8")
+                (directory / f"{program}.log").write_text(text, encoding="utf-8")
         except InfrastructureError as error:
-            (folder / MISSING_LOG).write_text(f"The logs of {node} could not be read: {error}\n", encoding="utf-8")
+            (directory / MISSING_LOG).write_text(f"The logs of {node} could not be read: {error}\n", encoding="utf-8")
 
 
 def clean_machines(machines: Sequence[SshMachine], settings: SshSettings) -> list[str]:

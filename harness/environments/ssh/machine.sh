@@ -1,12 +1,12 @@
 #!/bin/sh
 # Prepares a machine for a run, and cleans it afterwards. The harness sends this script over SSH and runs it as root.
 #
-#     machine.sh prepare RUN CHAIN PORT    refuse a machine that is in use, make folders and the chain for cuts
+#     machine.sh prepare RUN CHAIN PORT    refuse a machine that is in use, make directories and the chain for cuts
 #     machine.sh listen PORT               start the listener that records which probes reach this machine
-#     machine.sh clean CHAIN               kill the programs, remove the folders and chains, and print "clean"
+#     machine.sh clean CHAIN               kill the programs, remove the directories and chains, and print "clean"
 #
 # `prepare` exits with 3 if it refuses the machine.
-# Everything that a run creates is below these four folders, and in two chains of the packet filter.
+# Everything that a run creates is below these four directories, and in two chains of the packet filter.
 set -eu
 code=/opt/splitbrain
 data=/var/lib/splitbrain
@@ -35,7 +35,7 @@ case $verb in
         for program in python3 iptables iptables-restore tar setsid bash pkill ping; do
             command -v "$program" >/dev/null || { echo "there is no $program here; install it" >&2; exit 3; }
         done
-        # Create the folder and its marker atomically: `clean` never removes a folder without the marker.
+        # Create the directory and its marker atomically: `clean` never removes a directory without the marker.
         new=$code.$$
         mkdir "$new"
         echo "$1" >"$new/run"

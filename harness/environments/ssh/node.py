@@ -19,7 +19,7 @@ from splitbrain.harness.environments.installed import (
     list_executables,
 )
 from splitbrain.harness.environments.linux.control import Control, Remote
-from splitbrain.harness.environments.linux.node_image import DATA_FOLDER, LOG_FOLDER, PYTHON
+from splitbrain.harness.environments.linux.node_image import DATA_DIRECTORY, LOG_DIRECTORY, PYTHON
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
 from splitbrain.interfaces.product_protocol import Start
 from splitbrain.interfaces.protocols import ProcessState
@@ -46,7 +46,7 @@ class SshNode(SupervisedNode):
 
     def __init__(self, system: System, options: Mapping[str, Any], name: str, control: Control, remote: Remote) -> None:
         host = control.addresses[name]
-        super().__init__(system, options, name=name, host=host, ports=system.ports, data=DATA_FOLDER, files=FILES)
+        super().__init__(system, options, name=name, host=host, ports=system.ports, data=DATA_DIRECTORY, files=FILES)
         self._control = control
         self._remote = remote
         self._written: Files = {}
@@ -63,7 +63,7 @@ class SshNode(SupervisedNode):
 
     async def read_log(self, program: str) -> str:
         """The last LOG_BYTES_MAX of a program's log."""
-        command = ["tail", "-c", str(LOG_BYTES_MAX), f"{LOG_FOLDER}/{program}.log"]
+        command = ["tail", "-c", str(LOG_BYTES_MAX), f"{LOG_DIRECTORY}/{program}.log"]
         return await self._remote.check(command, timeout_s=COPY_S)
 
     async def _find_data(self) -> bool:
@@ -77,7 +77,7 @@ class SshNode(SupervisedNode):
         changed = {name: content for name, content in files.items() if self._written.get(name) != content}
         if changed:
             packed = await asyncio.to_thread(pack_files, changed)
-            # With a stricter umask, a program that runs as another user could not enter the folders that tar makes.
+            # With a stricter umask, a program that runs as another user could not enter the directories that tar makes.
             unpack = ["sh", "-c", 'umask 022 && exec "$@"', "unpack", *UNPACK, FILES]
             await self._remote.check(unpack, timeout_s=COPY_S, stdin=packed)
             self._written = files

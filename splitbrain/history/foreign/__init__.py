@@ -2,7 +2,7 @@
 
     edn                 the notation of Jepsen's history.edn
     jepsen_text         history.txt and jepsen.log
-    jepsen_folder       what else a run folder says: the level, the workload, the verdict
+    jepsen_directory       what else a run directory says: the level, the workload, the verdict
     jepsen_kafka        the Kafka workload of Jepsen and Maelstrom
     jepsen_long_fork    transactions that are called read and write
     jepsen_nemesis      its faults
@@ -22,7 +22,7 @@ Code outside this package uses only the names below, and imports them when it me
 from splitbrain.history.foreign.adapters import adapt
 from splitbrain.history.foreign.edn import EdnError, read_edn
 from splitbrain.history.foreign.initial_value import list_first_values
-from splitbrain.history.foreign.jepsen_folder import LOG, RESULTS, Folder, read_folder
+from splitbrain.history.foreign.jepsen_directory import LOG, RESULTS, Directory, read_directory
 from splitbrain.history.foreign.jepsen_nemesis import is_jepsens
 from splitbrain.history.foreign.jepsen_text import TextError, is_log, is_table, read_text
 from splitbrain.history.foreign.porcupine import read_page
@@ -31,8 +31,8 @@ from splitbrain.history.foreign.records import RecordError, translate
 __all__ = [
     "LOG",
     "RESULTS",
+    "Directory",
     "EdnError",
-    "Folder",
     "RecordError",
     "TextError",
     "adapt",
@@ -40,8 +40,8 @@ __all__ = [
     "is_log",
     "is_table",
     "list_first_values",
+    "read_directory",
     "read_edn",
-    "read_folder",
     "read_page",
     "read_text",
     "translate",

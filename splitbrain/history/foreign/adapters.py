@@ -32,7 +32,7 @@ def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) 
     Args:
         events: In order.
         header: What the file or the user says.
-        preferred: The models that the run's folder suggests.
+        preferred: The models that the run's directory suggests.
 
     Returns:
         The events with their keys, and the header with the facts of their faults and with their model, which is "" if

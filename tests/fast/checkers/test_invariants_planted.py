@@ -335,8 +335,8 @@ def test_a_history_without_times_has_shares_only():
 # ── node logs ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def search_logs(folder, **options):
-    return LogPattern(folder=folder, **options).check(history_of([]), Budget(10))
+def search_logs(directory, **options):
+    return LogPattern(directory=directory, **options).check(history_of([]), Budget(10))
 
 
 def test_lines_that_a_product_calls_healthy_are_no_crash(tmp_path):
@@ -422,10 +422,10 @@ DETECTED = [
 ]
 
 
-def find_crash_lines(folder, lines, **settings):
-    (folder / "n1").mkdir(exist_ok=True)
-    (folder / "n1" / "server.log").write_text("".join(f"{line}\n" for line in lines))
-    return [anomaly.certificate["line"] for anomaly in search_logs(folder, **settings).anomalies]
+def find_crash_lines(directory, lines, **settings):
+    (directory / "n1").mkdir(exist_ok=True)
+    (directory / "n1" / "server.log").write_text("".join(f"{line}\n" for line in lines))
+    return [anomaly.certificate["line"] for anomaly in search_logs(directory, **settings).anomalies]
 
 
 def note_exit(code):

@@ -11,7 +11,7 @@ from splitbrain.harness import cli
 from splitbrain.harness.cli import demo, runs
 from tests.support import ROOT
 
-FOLDERS = (
+DIRECTORIES = (
     ".ci", ".github", ".gitlab", "benchmarks", "checkers", "docs", "examples", "harness", "reports",
     "splitbrain", "system_under_test", "workloads",
 )  # fmt: skip
@@ -34,8 +34,8 @@ def find_wrong_commands(text: str) -> Iterator[str]:
 
 def test_every_command_that_is_named_exists() -> None:
     files = [*ROOT.glob("*.md"), ROOT / "Makefile"]
-    for folder in FOLDERS:
-        files += (ROOT / folder).rglob("*")
+    for directory in DIRECTORIES:
+        files += (ROOT / directory).rglob("*")
 
     wrong = {}
     for file in files:

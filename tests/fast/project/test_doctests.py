@@ -9,21 +9,21 @@ import pytest
 
 from tests.support import ROOT
 
-FOLDERS = ("harness", "system_under_test", "checkers", "workloads", "reports")
+DIRECTORIES = ("harness", "system_under_test", "checkers", "workloads", "reports")
 
 
 def modules_with_examples() -> list[str]:
     """Search the text, because importing every module would take seconds."""
     paths = [*(ROOT / "splitbrain").rglob("*.py"), *(ROOT / "tests" / "support").rglob("*.py")]
-    for folder in FOLDERS:
-        paths += (ROOT / folder).rglob("*.py")
+    for directory in DIRECTORIES:
+        paths += (ROOT / directory).rglob("*.py")
 
     names = []
     for path in sorted(paths):
         if ">>> " not in path.read_text(encoding="utf-8"):
             continue
         parts = path.relative_to(ROOT).with_suffix("").parts
-        if parts[0] in FOLDERS:
+        if parts[0] in DIRECTORIES:
             parts = ("splitbrain", *parts)
         names.append(".".join(parts).removesuffix(".__init__"))
     return names

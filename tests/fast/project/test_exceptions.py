@@ -36,7 +36,7 @@ SKIPPING_IMPORTS = {
 }
 IGNORES = re.compile(r"#\s*(?P<what>noqa|type:\s*ignore)\b(?P<codes>:?\s*[A-Z0-9, ]*\d|\[[^\]]*\])?(?P<why>.*)")
 REASON_LETTERS_MIN = 6
-FOLDERS = (*PACKAGES, "tests", "benchmarks", "examples")
+DIRECTORIES = (*PACKAGES, "tests", "benchmarks", "examples")
 
 
 def find_skips(text: str) -> Iterator[str]:
@@ -71,10 +71,10 @@ def find_ignores_without_reason(text: str) -> Iterator[str]:
         seen.add(match["codes"])
 
 
-def python_files(*folders: str) -> list[Path]:
+def python_files(*directories: str) -> list[Path]:
     paths: list[Path] = []
-    for folder in folders:
-        paths += (ROOT / folder).rglob("*.py")
+    for directory in directories:
+        paths += (ROOT / directory).rglob("*.py")
     return sorted(paths)
 
 
@@ -89,7 +89,7 @@ def test_only_the_top_conftest_skips_tests() -> None:
 
 def test_every_ignored_rule_says_which_and_why() -> None:
     problems = []
-    for path in python_files(*FOLDERS):
+    for path in python_files(*DIRECTORIES):
         for problem in find_ignores_without_reason(path.read_text(encoding="utf-8")):
             problems.append(f"{path.relative_to(ROOT)}:{problem}")
     assert not problems, "\n".join(problems)

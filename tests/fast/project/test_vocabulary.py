@@ -29,8 +29,8 @@ OLD = re.compile(r"(?<![\w-])(?:" + "|".join(f"({words})" for words in INSTEAD) 
 def read_texts() -> Iterator[tuple[str, str]]:
     """Source and documents with their paths; the changelog quotes what earlier versions printed."""
     paths = list(ROOT.glob("*.md"))
-    for folder in (*PACKAGES, "docs", "examples", "benchmarks"):
-        paths += [path for path in (ROOT / folder).rglob("*") if path.suffix in (".py", ".md", ".html")]
+    for directory in (*PACKAGES, "docs", "examples", "benchmarks"):
+        paths += [path for path in (ROOT / directory).rglob("*") if path.suffix in (".py", ".md", ".html")]
     for path in sorted(paths):
         if path.name != "CHANGELOG.md" and not path.is_symlink():
             yield path.relative_to(ROOT).as_posix(), path.read_text(encoding="utf-8")

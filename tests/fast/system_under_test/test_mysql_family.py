@@ -115,7 +115,7 @@ def test_a_fail_over_promotes_the_most_advanced_replica(product, behind, ahead, 
 
 
 class FakeGaleraNode:
-    """A node whose data folder is a dict. Its server recovers up to `last_commit`, which is None for damaged data."""
+    """A node whose data directory is a dict. Its server recovers up to `last_commit`, which is None for damaged data."""
 
     host = "db"
     data = "/data"

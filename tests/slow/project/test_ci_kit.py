@@ -29,10 +29,10 @@ GOOD = f"{SMALL} --nemesis 'none'"
 BROKEN = f"{SMALL} --time-limit 3 --nemesis power --target all --bug ack-before-fsync"
 
 
-def bash(script: str, folder: Path, variables: dict[str, str]) -> subprocess.CompletedProcess[str]:
+def bash(script: str, directory: Path, variables: dict[str, str]) -> subprocess.CompletedProcess[str]:
     words = ["bash", "-eo", "pipefail", "-c", script]
     environment = {**os.environ, "PATH": PATH, **variables}
-    return subprocess.run(words, cwd=folder, env=environment, capture_output=True, text=True, timeout=300)
+    return subprocess.run(words, cwd=directory, env=environment, capture_output=True, text=True, timeout=300)
 
 
 def copy(source: Path, target: Path) -> None:
@@ -40,15 +40,15 @@ def copy(source: Path, target: Path) -> None:
         shutil.copytree(source, target, symlinks=True, dirs_exist_ok=True)
 
 
-def move_to_tomorrow(folder: Path) -> None:
-    for path in folder.rglob("record.jsonl"):
+def move_to_tomorrow(directory: Path) -> None:
+    for path in directory.rglob("record.jsonl"):
         record = json.loads(path.read_text())
         record["at"] = (datetime.fromisoformat(record["at"]) + timedelta(days=1)).isoformat()
         path.write_text(json.dumps(record))
 
 
 class FakeCI:
-    """Runs each job in an empty folder. Only artefacts and the cache pass from job to job."""
+    """Runs each job in an empty directory. Only artefacts and the cache pass from job to job."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -63,11 +63,11 @@ class FakeCI:
 
     def github(self, name: str, inputs: dict[str, str]) -> int:
         action = yaml.safe_load((ACTIONS / name / "action.yml").read_text())
-        self.folder = Path(tempfile.mkdtemp(dir=self.root))
+        self.directory = Path(tempfile.mkdtemp(dir=self.root))
         self.log = ""
         context = {f"inputs.{key}": inputs.get(key, spec.get("default")) for key, spec in action["inputs"].items()}
         context |= {"github.workflow": "nightly", "github.run_id": str(self.pipeline)}
-        context["github.run_attempt"] = self.folder.name
+        context["github.run_attempt"] = self.directory.name
         runner = {"GITHUB_ACTION_PATH": str(ACTIONS / name), "GITHUB_STEP_SUMMARY": "summary", "GITHUB_OUTPUT": "out"}
         for step in action["runs"]["steps"]:
             settings = {
@@ -77,22 +77,22 @@ class FakeCI:
             if "uses" in step:
                 outputs = self.imitate(step["uses"].partition("@")[0], settings)
             else:
-                (self.folder / "out").write_text("")
-                done = bash(step["run"], self.folder, runner | settings)
+                (self.directory / "out").write_text("")
+                done = bash(step["run"], self.directory, runner | settings)
                 self.log += done.stdout + done.stderr
                 if done.returncode:
                     return done.returncode
-                outputs = dict(line.split("=", 1) for line in (self.folder / "out").read_text().splitlines())
+                outputs = dict(line.split("=", 1) for line in (self.directory / "out").read_text().splitlines())
             context.update({f"steps.{step.get('id')}.outputs.{key}": value for key, value in outputs.items()})
         return 0
 
     def imitate(self, action: str, settings: dict[str, str]) -> dict[str, str]:
         path = (
-            self.folder / settings["path"].partition("*")[0]
+            self.directory / settings["path"].partition("*")[0]
         )  # an artefact's root is the path before its first wildcard
         match action:
             case "actions/upload-artifact":
-                for match in self.folder.glob(settings["path"]):
+                for match in self.directory.glob(settings["path"]):
                     copy(match, self.artefacts / settings["name"] / match.relative_to(path))
                 return {"artifact-url": f"https://ci.example/{settings['name']}"}
             case "actions/download-artifact":
@@ -112,18 +112,20 @@ class FakeCI:
     def gitlab(self, name: str, **variables: str) -> int:
         template = yaml.safe_load(TEMPLATE.read_text())
         job = template[template[name]["extends"]] | template[name]
-        self.folder = Path(tempfile.mkdtemp(dir=self.root))
+        self.directory = Path(tempfile.mkdtemp(dir=self.root))
         if job.get("stage") == ".post":
-            copy(self.cache, self.folder)
-            copy(self.artefacts, self.folder)
-        runner = {"CI_JOB_ID": self.folder.name, "CI_JOB_URL": "https://ci.example/7"}
+            copy(self.cache, self.directory)
+            copy(self.artefacts, self.directory)
+        runner = {"CI_JOB_ID": self.directory.name, "CI_JOB_URL": "https://ci.example/7"}
         runner["CI_PIPELINE_ID"] = str(self.pipeline)
-        done = bash("\n".join(job["before_script"] + job["script"]), self.folder, runner | job["variables"] | variables)
+        done = bash(
+            "\n".join(job["before_script"] + job["script"]), self.directory, runner | job["variables"] | variables
+        )
         self.log = done.stdout + done.stderr
         for kept, target in ((job["artifacts"], self.artefacts), (job.get("cache", {}), self.cache)):
             for path in kept.get("paths", ()) if kept.get("when") == "always" or not done.returncode else ():
-                copy(self.folder / path, target / path)
-        self.reports = {kind: self.folder / path for kind, path in job["artifacts"].get("reports", {}).items()}
+                copy(self.directory / path, target / path)
+        self.reports = {kind: self.directory / path for kind, path in job["artifacts"].get("reports", {}).items()}
         return done.returncode
 
 
@@ -132,17 +134,17 @@ def test_github_gets_one_summary_over_all_jobs_and_remembers_the_night_before(tm
     for name, arguments in (("a good one", GOOD), ("broken", BROKEN)):
         assert ci.github("run", {"name": name, "arguments": arguments}) == 0, ci.log
     assert ci.github("summary", {"fail-on": "new", "store-url": "https://pages.example/"}) == 1, ci.log
-    summary = (ci.folder / "summary").read_text()
+    summary = (ci.directory / "summary").read_text()
     assert summary.startswith("## New: ") and "2 runs of 2 combinations" in summary
     assert "\n::error title=splitbrain (new)::" in ci.log and "(https://ci.example/splitbrain-store)" in summary
     pages = set(re.findall(r"\(https://pages\.example/(.*?)\)", summary))
     assert len(pages) == 3 and all((ci.artefacts / "splitbrain-store" / page).is_file() for page in pages)
 
     ci.begin_pipeline()
-    assert ci.github("summary", {}) == 254 and not (ci.folder / "summary").exists(), "no job left a run"
+    assert ci.github("summary", {}) == 254 and not (ci.directory / "summary").exists(), "no job left a run"
     assert ci.github("run", {"name": "broken", "arguments": BROKEN}) == 0
     assert ci.github("summary", {"fail-on": "new"}) == 1, "a repeated night stays red"
-    assert "1 combination of the night before did not run" in (ci.folder / "summary").read_text()
+    assert "1 combination of the night before did not run" in (ci.directory / "summary").read_text()
 
     ci.begin_pipeline()
     assert ci.github("run", {"name": "broken", "arguments": BROKEN}) == 0

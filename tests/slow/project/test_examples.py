@@ -20,9 +20,9 @@ def test_there_are_programs() -> None:
     assert PROGRAMS
 
 
-def output_of(path: Path, folder: Path) -> list[str]:
+def output_of(path: Path, directory: Path) -> list[str]:
     words = [sys.executable, "-W", "error", str(path)]
-    done = subprocess.run(words, cwd=folder, capture_output=True, text=True, timeout=300)
+    done = subprocess.run(words, cwd=directory, capture_output=True, text=True, timeout=300)
     assert done.returncode == 0, done.stderr
     return done.stdout.splitlines()
 

@@ -15,10 +15,10 @@ from tests.support import ROOT
 
 @pytest.fixture(scope="module")
 def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("imports")
-    shutil.copytree(ROOT / "splitbrain", folder / "splitbrain", ignore=shutil.ignore_patterns("__pycache__"))
-    shutil.copy(ROOT / "pyproject.toml", folder)
-    return folder
+    directory = tmp_path_factory.mktemp("imports")
+    shutil.copytree(ROOT / "splitbrain", directory / "splitbrain", ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copy(ROOT / "pyproject.toml", directory)
+    return directory
 
 
 @pytest.mark.parametrize(

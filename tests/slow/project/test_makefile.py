@@ -76,7 +76,7 @@ def test_the_demo_keeps_one_promise_and_breaks_one_as_documented(tmp_path: Path)
     environment = {**os.environ, "COLUMNS": "80"}
     done = subprocess.run(words, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=DEMO_S)
     assert done.returncode == 0, done.stdout + done.stderr
-    runs = [Run(folder) for folder in find_runs(tmp_path / "store")]
+    runs = [Run(directory) for directory in find_runs(tmp_path / "store")]
     outcomes = {run.plan().options["replication"]: run.result().outcome for run in runs}
     assert outcomes == {"quorum": "valid", "async": "violation"}
     for run in runs:

@@ -35,23 +35,23 @@ def test_plain(): pass
 """
 
 
-def copy_hooks(folder: Path) -> None:
-    """Make the folder a project with our settings and hooks, and no tests."""
-    (folder / "tests" / "support").mkdir(parents=True, exist_ok=True)
+def copy_hooks(directory: Path) -> None:
+    """Make the directory a project with our settings and hooks, and no tests."""
+    (directory / "tests" / "support").mkdir(parents=True, exist_ok=True)
     for name in ("__init__.py", "conftest.py", "support/__init__.py", "support/bare_host.py", "support/torture.py"):
-        shutil.copy(ROOT / "tests" / name, folder / "tests" / name)
-    shutil.copy(ROOT / "pyproject.toml", folder)
+        shutil.copy(ROOT / "tests" / name, directory / "tests" / name)
+    shutil.copy(ROOT / "pyproject.toml", directory)
 
 
-def run_pytest(folder: Path, **variables: str) -> tuple[int, str]:
+def run_pytest(directory: Path, **variables: str) -> tuple[int, str]:
     """Exit code and output of a session with our conftest, on a machine that has a browser and nothing else."""
-    copy_hooks(folder)
-    (folder / "tests" / "test_needs.py").write_text(TESTS)
+    copy_hooks(directory)
+    (directory / "tests" / "test_needs.py").write_text(TESTS)
     environment = {name: value for name, value in os.environ.items() if not name.startswith("SPLITBRAIN_")}
-    missing = {"DOCKER_HOST": f"unix://{folder}/none", "SPLITBRAIN_CORPUS": f"{folder}/none"}
+    missing = {"DOCKER_HOST": f"unix://{directory}/none", "SPLITBRAIN_CORPUS": f"{directory}/none"}
     environment |= missing | {"SPLITBRAIN_CHROMIUM": sys.executable} | variables
     words = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--no-fold-skipped"]
-    done = subprocess.run(words, cwd=folder, env=environment, capture_output=True, text=True, timeout=300)
+    done = subprocess.run(words, cwd=directory, env=environment, capture_output=True, text=True, timeout=300)
     return done.returncode, done.stdout
 
 
@@ -115,11 +115,11 @@ def test_random_histories(wrong, seeds):
 """
 
 
-def torture_table(folder: Path, **variables: str) -> list[list[str]]:
+def torture_table(directory: Path, **variables: str) -> list[list[str]]:
     """The table of a session in which one test of random histories passes and one fails, without its heading."""
-    (folder / "tests").mkdir(exist_ok=True)
-    (folder / "tests" / "test_draws.py").write_text(DRAWS)
-    _, printed = run_pytest(folder, SPLITBRAIN_TORTURE="1", **variables)
+    (directory / "tests").mkdir(exist_ok=True)
+    (directory / "tests" / "test_draws.py").write_text(DRAWS)
+    _, printed = run_pytest(directory, SPLITBRAIN_TORTURE="1", **variables)
     lines = printed.partition("mismatches  test\n")[2].splitlines()
     return [line.split()[:4] for line in lines[:3]]
 

@@ -1,7 +1,7 @@
 """What the wheel and the sdist hold, whether every declared plug-in loads, and whether the locks are exact.
 
 Both archives are built from a copy of the sources, without a network, so that nothing is left behind in the checkout
-and no stale build folder can hide a missing file.
+and no stale build directory can hide a missing file.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ def source_files() -> set[str]:
 
 
 def test_the_wheel_installs_one_package_and_nothing_else(wheel: Path) -> None:
-    """A repository may have folders called `harness` and `reports` of its own."""
+    """A repository may have directories called `harness` and `reports` of its own."""
     tops = {name.partition("/")[0] for name in members(wheel)}
     assert {top for top in tops if not top.endswith(".dist-info")} == {"splitbrain"}
 
@@ -132,8 +132,8 @@ FROM_A_REGISTRY = re.compile(
 def test_nothing_installs_our_name_from_a_registry() -> None:
     """The name `splitbrain` on PyPI is somebody else's to take."""
     paths = [*ROOT.glob("*.md"), ROOT / "Makefile", ROOT / "pyproject.toml"]
-    for folder in (*PACKAGES, "docs", "examples", "benchmarks", ".github", ".gitlab", ".ci"):
-        paths += [path for path in (ROOT / folder).rglob("*") if path.is_file() and "__pycache__" not in path.parts]
+    for directory in (*PACKAGES, "docs", "examples", "benchmarks", ".github", ".gitlab", ".ci"):
+        paths += [path for path in (ROOT / directory).rglob("*") if path.is_file() and "__pycache__" not in path.parts]
     offenders = [path for path in paths if FROM_A_REGISTRY.search(path.read_text(encoding="utf-8", errors="ignore"))]
     assert offenders == []
 

@@ -1,4 +1,4 @@
-"""What `splitbrain` offers by itself, and that a project may have folders named like ours."""
+"""What `splitbrain` offers by itself, and that a project may have directories named like ours."""
 
 from __future__ import annotations
 

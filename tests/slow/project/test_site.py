@@ -13,7 +13,7 @@ from tests.support import ROOT
 
 
 def build_site(project: Path, output: Path) -> subprocess.CompletedProcess[str]:
-    """Run Sphinx in a project as `make docs` does, but write to another folder."""
+    """Run Sphinx in a project as `make docs` does, but write to another directory."""
     recipe = subprocess.run(["make", "--dry-run", "docs"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
     (command,) = [line for line in recipe.splitlines() if "sphinx-build" in line]
     arguments = [word.replace("build/", f"{output}/") for word in shlex.split(command)[1:]]
@@ -43,7 +43,7 @@ def test_every_kind_of_broken_link_fails_the_build(tmp_path: Path) -> None:
     (project / "docs" / "README.md").write_text("# Documents\n\n## Reference\n")
     (project / "README.md").write_text(
         "# Front\n\n"
-        "[a](docs/no-page.md) [b](docs/README.md#no-heading) [c](#no-own-heading) [d](no-file.py) [e](no-folder/)\n"
+        "[a](docs/no-page.md) [b](docs/README.md#no-heading) [c](#no-own-heading) [d](no-file.py) [e](no-directory/)\n"
         "![f](no-picture.png)\n\n"
         "[g](docs/README.md#reference) [h](docs/conf.py) [i](docs/images/)\n"
     )
@@ -51,13 +51,13 @@ def test_every_kind_of_broken_link_fails_the_build(tmp_path: Path) -> None:
     done = build_site(project, tmp_path)
 
     assert done.returncode != 0
-    for target in ("no-page", "no-heading", "no-own-heading", "no-file", "no-folder", "no-picture"):
+    for target in ("no-page", "no-heading", "no-own-heading", "no-file", "no-directory", "no-picture"):
         assert target in done.stderr
     assert done.stderr.count("WARNING") == 6, "the last three links are correct"
 
 
 def test_the_reference_pages_match_the_code() -> None:
-    folder = ROOT / "docs" / "reference"
-    render_pages = runpy.run_path(str(folder / "make.py"))["render_pages"]
+    directory = ROOT / "docs" / "reference"
+    render_pages = runpy.run_path(str(directory / "make.py"))["render_pages"]
     for name, markdown in render_pages().items():
-        assert (folder / name).read_text(encoding="utf-8") == markdown, f"{name} is stale: run `make reference`"
+        assert (directory / name).read_text(encoding="utf-8") == markdown, f"{name} is stale: run `make reference`"

@@ -19,18 +19,18 @@ def test_no_program_hides_a_package_of_its_name() -> None:
     """Python looks beside a program first: `examples/checkers` would be `checkers` to all its neighbours."""
     programs = [*(ROOT / "benchmarks").rglob("*.py"), *(ROOT / "examples").rglob("*.py")]
     assert len(programs) > 10
-    for folder in {program.parent for program in programs}:
-        importable = {path.stem for path in folder.iterdir()}
+    for directory in {program.parent for program in programs}:
+        importable = {path.stem for path in directory.iterdir()}
         assert not importable & {*PACKAGES, *DEPENDENCIES}
 
 
 def machine_paths() -> re.Pattern[str]:
-    """Match paths that exist on one machine only: this checkout, its parent folder, and any home directory."""
-    folders = [ROOT]
+    """Match paths that exist on one machine only: this checkout, its parent directory, and any home directory."""
+    directories = [ROOT]
     is_parent_specific = len(ROOT.parts) > 2 and ROOT.parts[1] not in ("tmp", "home", "root")
     if is_parent_specific:
-        folders.append(ROOT.parent)
-    patterns = [re.escape(f"{folder}/") for folder in folders]
+        directories.append(ROOT.parent)
+    patterns = [re.escape(f"{directory}/") for directory in directories]
     patterns.append(r"/(?:home|Users)/[a-z][a-z0-9_-]*/")
     return re.compile("|".join(patterns))
 

@@ -14,9 +14,9 @@ from splitbrain.system_under_test import etcd_watch
 pytestmark = pytest.mark.docker
 
 
-def run(folder: Path, capsys: pytest.CaptureFixture[str], *words: str) -> dict[str, Any]:
+def run(directory: Path, capsys: pytest.CaptureFixture[str], *words: str) -> dict[str, Any]:
     """The result of one run."""
-    cli.main(["run", *words, "--store", str(folder), "--seed", "1", "--json"])
+    cli.main(["run", *words, "--store", str(directory), "--seed", "1", "--json"])
     return dict(json.loads(capsys.readouterr().out))
 
 

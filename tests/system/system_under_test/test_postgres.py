@@ -13,9 +13,9 @@ from splitbrain.harness import cli
 pytestmark = pytest.mark.docker
 
 
-def run(folder: Path, capsys: pytest.CaptureFixture[str], *words: str) -> dict[str, Any]:
+def run(directory: Path, capsys: pytest.CaptureFixture[str], *words: str) -> dict[str, Any]:
     """The result of one run of PostgreSQL."""
-    cli.main(["run", "postgres", "--store", str(folder), "--seed", "1", "--json", *words])
+    cli.main(["run", "postgres", "--store", str(directory), "--seed", "1", "--json", *words])
     return dict(json.loads(capsys.readouterr().out))
 
 

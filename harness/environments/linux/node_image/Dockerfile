@@ -1,6 +1,6 @@
 # Our container on every node, beside the product's. The base image is a Debian (or a child of one); what it has already
 # is not fetched. The compiler stays behind in a stage of its own. On a processor that vdso.c does not know there is no
-# vdso.bin, and clocks are shifted with libfaketime. The programs' containers mount a copy of /tools (TOOLS_FOLDER).
+# vdso.bin, and clocks are shifted with libfaketime. The programs' containers mount a copy of /tools (TOOLS_DIRECTORY).
 ARG BASE
 FROM ${BASE} AS compiler
 RUN set -- busybox-static gcc libc6-dev libfaketime \

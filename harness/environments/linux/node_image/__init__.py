@@ -22,7 +22,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-FOLDER: Final = Path(__file__).parent
+DIRECTORY: Final = Path(__file__).parent
 FILES: Final = (
     "Dockerfile",
     "capture.py",
@@ -43,25 +43,25 @@ FILES: Final = (
     "vdso.ld",
 )
 ENTRYPOINT: Final = "/opt/splitbrain/node/entrypoint.sh"
-LOG_FOLDER: Final = "/var/log/splitbrain"
-HEARD_FOLDER: Final = "/run/splitbrain/heard"
+LOG_DIRECTORY: Final = "/var/log/splitbrain"
+HEARD_DIRECTORY: Final = "/run/splitbrain/heard"
 HOST_KEY_FILE: Final = "/etc/ssh/ssh_host_ed25519_key.pub"
 CHAIN: Final = "SPLITBRAIN"
 """The iptables chain, called from INPUT, that holds the cuts and the counters of traffic."""
 PROBE_PORT: Final = 7999
-DATA_FOLDER: Final = "/var/lib/splitbrain"
+DATA_DIRECTORY: Final = "/var/lib/splitbrain"
 PYTHON: Final = ("python3", "-I", "-S")
 QUEUE: Final = 7
 """Number of the packet filter's queue that link_queue.py answers."""
 TELL_LINKS: Final = (*PYTHON, "/opt/splitbrain/node/link_queue.py", str(QUEUE), "/run/splitbrain/links.sock")
 CLOCKS: Final = (*PYTHON, "/opt/splitbrain/node/process_clocks.py")
 FAKETIME_CLOCKS: Final = (*PYTHON, "/opt/splitbrain/node/faketime_clocks.py")
-TOOLS_FOLDER: Final = "/opt/splitbrain/tools"
+TOOLS_DIRECTORY: Final = "/opt/splitbrain/tools"
 """Also in the programs' containers: libfaketime, and in `bin` a shell and a few commands for images that lack them."""
 SYNC_FAULTS: Final = (*PYTHON, "/opt/splitbrain/node/sync_faults.py", "/run/splitbrain")
 FILE_CALLS: Final = (*PYTHON, "/opt/splitbrain/node/file_calls.py")
-TRACED: Final = f"{TOOLS_FOLDER}/traced"
+TRACED: Final = f"{TOOLS_DIRECTORY}/traced"
 TRACER_STATE: Final = "/run/splitbrain/file_calls.json"
 DISK_TOOL: Final = (*PYTHON, "/opt/splitbrain/node/disk_tool.py")
 CONNECT: Final = (*PYTHON, "/opt/splitbrain/node/connect.py")
-CAPTURE: Final = (*PYTHON, "/opt/splitbrain/node/capture.py", f"{LOG_FOLDER}/packets.pcap", str(32 << 20))
+CAPTURE: Final = (*PYTHON, "/opt/splitbrain/node/capture.py", f"{LOG_DIRECTORY}/packets.pcap", str(32 << 20))

@@ -29,14 +29,14 @@ PROBE_BYTES = 4096
 BLOCK_BYTES = 1 << 20
 
 
-def probe(folder: Path, wait_ms: int) -> dict[str, Any]:
+def probe(directory: Path, wait_ms: int) -> dict[str, Any]:
     """Try a write in a child process, and return its result and duration; "hangs" after `wait_ms`."""
     read_end, write_end = os.pipe()
     started_ns = time.monotonic_ns()
     if os.fork() == 0:
         for descriptor in (0, 1, 2):
             os.dup2(os.open("/dev/null", os.O_RDWR), descriptor)
-        os.write(write_end, try_write(folder / PROBE).encode())
+        os.write(write_end, try_write(directory / PROBE).encode())
         os._exit(0)
     os.close(write_end)
     os.set_blocking(read_end, False)
@@ -65,22 +65,22 @@ def try_write(path: Path) -> str:
     return "written"
 
 
-def find_used(folder: Path, since_ns: int, processes: Sequence[int]) -> list[str]:
+def find_used(directory: Path, since_ns: int, processes: Sequence[int]) -> list[str]:
     """The non-empty files that one of the processes has open or mapped, or that were written since a wall-clock time.
 
-    What an image or an installer has left in the folder is neither. The names are relative to the folder.
+    What an image or an installer has left in the directory is neither. The names are relative to the directory.
     """
     in_use: set[tuple[int, int]] = set()
     for pid in processes:
         with contextlib.suppress(OSError):  # it ended meanwhile
             in_use |= _find_inodes(Path("/proc", str(pid)))
     used = []
-    for path in sorted(folder.rglob("*")):
+    for path in sorted(directory.rglob("*")):
         with contextlib.suppress(OSError):  # it was deleted meanwhile
             status = path.lstat()
             is_used = (status.st_dev, status.st_ino) in in_use or status.st_mtime_ns >= since_ns
             if is_used and S_ISREG(status.st_mode) and status.st_size > 0 and path.name != PROBE:
-                used.append(path.relative_to(folder).as_posix())
+                used.append(path.relative_to(directory).as_posix())
     return used
 
 
@@ -110,23 +110,23 @@ def find_written_size(path: Path) -> int:
     return 0
 
 
-def damage(folder: Path, pattern: str, kind: str, amount: int, seed: int) -> dict[str, Any]:
+def damage(directory: Path, pattern: str, kind: str, amount: int, seed: int) -> dict[str, Any]:
     """Damage one non-empty file, and report where; {} if no file qualifies.
 
     Args:
-        folder: The data folder.
+        directory: The data directory.
         pattern: A glob for the file's path in it.
         kind: "truncate" or "bitflip".
         amount: The number of bytes to cut off, or to flip one bit in.
         seed: Chooses the file and the bits.
     """
     generator = random.Random(seed)  # noqa: S311 - it is not for secrets
-    files = [path for path in sorted(folder.glob(pattern)) if path.is_file() and path.stat().st_size > 0]
+    files = [path for path in sorted(directory.glob(pattern)) if path.is_file() and path.stat().st_size > 0]
     if not files:
         return {}
     path = generator.choice(files)
     size = find_written_size(path) or path.stat().st_size
-    report: dict[str, Any] = {"file": path.relative_to(folder).as_posix(), "size": size}
+    report: dict[str, Any] = {"file": path.relative_to(directory).as_posix(), "size": size}
     if kind == "truncate":
         new_size = max(0, size - amount)
         os.truncate(path, new_size)
@@ -143,16 +143,16 @@ def damage(folder: Path, pattern: str, kind: str, amount: int, seed: int) -> dic
     return report | {"places": offsets}
 
 
-def main(verb: str, folder: str, *arguments: str) -> dict[str, Any]:
+def main(verb: str, directory: str, *arguments: str) -> dict[str, Any]:
     """Run one of the commands in the module docstring, and return what to print."""
     if verb == "probe":
         (wait_ms,) = arguments
-        return probe(Path(folder), int(wait_ms))
+        return probe(Path(directory), int(wait_ms))
     if verb == "used":
         since_ns, *pids = arguments
-        return {"files": find_used(Path(folder), int(since_ns), [int(pid) for pid in pids])}
+        return {"files": find_used(Path(directory), int(since_ns), [int(pid) for pid in pids])}
     pattern, amount, seed = arguments
-    return damage(Path(folder), pattern, verb, int(amount), int(seed))
+    return damage(Path(directory), pattern, verb, int(amount), int(seed))
 
 
 if __name__ == "__main__":

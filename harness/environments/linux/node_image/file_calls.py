@@ -7,8 +7,8 @@
     python3 file_calls.py hold STATE                               hold the next sync; print whether a thread is held
     python3 file_calls.py count STATE                              print the calls since the last `count`
 
-STATE is a file that the tracers of a node share, DATA the data folder, and MASK a regular expression for the parts of
-a file's name that become "#".
+STATE is a file that the tracers of a node share, DATA the data directory, and MASK a regular expression for the parts
+of a file's name that become "#".
 
 strace reports each call twice, before and after the kernel carries it out, so this works for every language and for
 static programs. strace cannot wait for our decision, and its own `when=` counts per thread and knows no patterns of
@@ -64,7 +64,7 @@ CALL = re.compile(r"(\d+) +(\w+)\((.*)")
 RESUMED = re.compile(r"(\d+) +<\.\.\. \w+ resumed>")
 SUCCEEDED = re.compile(r"\) += \d+$")
 PATH = re.compile(r'(?:(\d+), )?"((?:\\x..)*)"')
-"""A path in hex, and the descriptor of the folder that it is relative to."""
+"""A path in hex, and the descriptor of the directory that it is relative to."""
 NAMES_MAX = 200
 PAUSE_S = 0.002
 WAIT_PAUSE_S = 0.01
@@ -75,7 +75,7 @@ PF_SIGNALED = 0x400
 
 
 class FileCall(NamedTuple):
-    """A call on a file of the data folder. `file` is relative to that folder, and masked."""
+    """A call on a file of the data directory. `file` is relative to that directory, and masked."""
 
     event: str
     file: str
@@ -149,7 +149,7 @@ def take_counts(path: str) -> dict[str, int]:
 
 
 class StraceParser:
-    r"""Turns the output of strace into calls on the data folder.
+    r"""Turns the output of strace into calls on the data directory.
 
     strace writes a line in two pieces, before and after the call. If another thread comes between, it looks like this:
 
@@ -159,11 +159,11 @@ class StraceParser:
     """
 
     def __init__(self, data: str, mask: str) -> None:
-        self._folders = {os.path.normpath(data), os.path.realpath(data)}
+        self._directories = {os.path.normpath(data), os.path.realpath(data)}
         self._mask = re.compile(mask)
         self._line = ""
         self._calls: dict[str, FileCall | None] = {}
-        """By thread, the call that it has begun; None if that does not concern the data folder."""
+        """By thread, the call that it has begun; None if that does not concern the data directory."""
 
     def read(self, text: str) -> Iterator[tuple[str, FileCall, str]]:
         """Yield (thread, call, "before" or "after") for the next piece of output. A call that fails has no "after"."""
@@ -202,9 +202,9 @@ class StraceParser:
             path = _find_path(thread, arguments)
         except OSError:  # the descriptor is not open, or the thread was killed
             return None
-        for folder in self._folders:
-            if f"{path}/".startswith(f"{folder}/"):
-                masked = self._mask.sub("#", os.path.relpath(path, folder))
+        for directory in self._directories:
+            if f"{path}/".startswith(f"{directory}/"):
+                masked = self._mask.sub("#", os.path.relpath(path, directory))
                 if may_create and not os.path.lexists(f"/proc/{thread}/root{path}"):
                     return FileCall(event="create", file=masked)
                 return FileCall(event=EVENTS[name], file=masked) if changes_file else None
@@ -214,17 +214,17 @@ class StraceParser:
 def _find_path(thread: str, arguments: str) -> str:
     """The absolute path of the file that a call names; for a rename, the new one."""
     process = Path("/proc", thread)
-    paths: list[tuple[str, str]] = PATH.findall(arguments)  # (descriptor of a folder or "", path in hex)
+    paths: list[tuple[str, str]] = PATH.findall(arguments)  # (descriptor of a directory or "", path in hex)
     if not paths:  # the call takes a descriptor, as in fsync(3)
         descriptor = re.split(r"\D", arguments)[0]
         return str((process / "fd" / descriptor).readlink()).removesuffix(" (deleted)")
     descriptor, in_hex = paths[-1]
     name = bytes.fromhex(in_hex.replace("\\x", "")).decode(errors="replace")
     if descriptor:
-        folder = (process / "fd" / descriptor).readlink()
+        directory = (process / "fd" / descriptor).readlink()
     else:
-        folder = (process / "cwd").readlink()
-    return os.path.normpath(folder / name)
+        directory = (process / "cwd").readlink()
+    return os.path.normpath(directory / name)
 
 
 def record_call(state: dict[str, Any], call: FileCall, when: str) -> str | None:

@@ -2,9 +2,9 @@
 
     python3 probe_listener.py 7999 /run/splitbrain/heard
 
-A probe is a UDP datagram of 16 hexadecimal digits. The listener creates an empty file of that name in the folder, and
-the harness removes it. There is no reply, because a probe tests one direction. Other datagrams are ignored. The file
-`listening` next to the folder shows that the listener is ready.
+A probe is a UDP datagram of 16 hexadecimal digits. The listener creates an empty file of that name in the directory,
+and the harness removes it. There is no reply, because a probe tests one direction. Other datagrams are ignored. The
+file `listening` next to the directory shows that the listener is ready.
 
 Limits: with more than FILES_MAX files left over, probes are no longer noted.
 """
@@ -19,12 +19,12 @@ from pathlib import Path
 FILES_MAX = 10_000
 
 
-def listen(port: int, folder: Path) -> None:
+def listen(port: int, directory: Path) -> None:
     """Record probes until the process is killed."""
     with open_socket(port) as receiver:
-        (folder.parent / "listening").touch()
+        (directory.parent / "listening").touch()
         while True:
-            record_probe(receiver.recv(64), folder)
+            record_probe(receiver.recv(64), directory)
 
 
 def open_socket(port: int) -> socket.socket:
@@ -38,14 +38,14 @@ def open_socket(port: int) -> socket.socket:
     return receiver
 
 
-def record_probe(datagram: bytes, folder: Path) -> bool:
+def record_probe(datagram: bytes, directory: Path) -> bool:
     """Create the file for a probe, and return whether the datagram was recorded."""
     text = datagram.decode("ascii", errors="replace")
     if re.fullmatch("[0-9a-f]{16}", text) is None:
         return False
-    if len(list(folder.iterdir())) >= FILES_MAX:
+    if len(list(directory.iterdir())) >= FILES_MAX:
         return False
-    (folder / text).touch()
+    (directory / text).touch()
     return True
 
 

@@ -326,7 +326,7 @@ def encode_jump(source: int, destination: int) -> bytes:
 
 
 def _threads(pid: int) -> list[int]:
-    return [int(folder.name) for folder in (PROC / str(pid) / "task").iterdir()]
+    return [int(directory.name) for directory in (PROC / str(pid) / "task").iterdir()]
 
 
 def _all_threads_in(pid: int, letters: str) -> bool:
@@ -357,15 +357,15 @@ def list_server_processes() -> list[int]:
     """
     own = (PROC / "self/cgroup").read_text()
     pids = []
-    for folder in PROC.glob("[0-9]*"):
+    for directory in PROC.glob("[0-9]*"):
         with suppress(OSError):  # it ended meanwhile
-            letter = (folder / "stat").read_text().rpartition(")")[2].split()[0]
-            command = (folder / "cmdline").read_bytes()
+            letter = (directory / "stat").read_text().rpartition(")")[2].split()[0]
+            command = (directory / "cmdline").read_bytes()
             # A process that exits loses its memory, and with it its command, before it becomes a zombie.
             is_alive = letter not in "ZX" and bool(command)
             is_test_write = bytes(CODE.with_name("disk_tool.py")) in command
-            if is_alive and (folder / "cgroup").read_text() != own and not is_test_write:
-                pids.append(int(folder.name))
+            if is_alive and (directory / "cgroup").read_text() != own and not is_test_write:
+                pids.append(int(directory.name))
     return sorted(pids)
 
 

@@ -6,7 +6,7 @@
     python3 sync_faults.py STATE count                 prints how many calls were changed so far
     python3 sync_faults.py STATE off                   the kernel answers again; prints the same
 
-STATE is a folder for this program's files, and DATA the data folder as the server sees it.
+STATE is a directory for this program's files, and DATA the data directory as the server sees it.
 A breakage returns when a call of the server was changed, which is the best evidence, or after WAIT_S without one.
 strace changes the system calls themselves, so it works for every language and every user.
 
@@ -59,12 +59,12 @@ HOLD = Injection(f"{SYNCS},msync", f"delay_enter={int(END_S * 1e6)}")
 
 
 class Strace:
-    """The strace of one node. It runs in the background, and `folder` holds its output and its pid."""
+    """The strace of one node. It runs in the background, and `directory` holds its output and its pid."""
 
-    def __init__(self, folder: Path) -> None:
-        self._trace = folder / "sync.trace"
-        self._errors = folder / "sync.errors"
-        self._pid_file = folder / "sync.pid"
+    def __init__(self, directory: Path) -> None:
+        self._trace = directory / "sync.trace"
+        self._errors = directory / "sync.errors"
+        self._pid_file = directory / "sync.pid"
 
     def break_calls(self, injection: Injection, data: Path, processes: Sequence[str]) -> str:
         """Trace the processes; returns the first call that was changed, or how many processes are traced."""
@@ -184,22 +184,22 @@ def _are_dying(processes: Sequence[str]) -> bool:
 
 
 def list_newest_files(data: Path, processes: Sequence[str]) -> list[Path]:
-    """The files of the data folder that were written last, as the server names them, which may be in a container.
+    """The files of the data directory that were written last, as the server names them, which may be in a container.
 
     strace takes no pattern, so a file that is created later is missed.
     """
     written_ns = {}
     for pid in processes:
         root = Path("/proc", pid, "root")
-        for folder, _, names in os.walk(root / data.relative_to("/")):
+        for directory, _, names in os.walk(root / data.relative_to("/")):
             for name in names:
-                path = Path(folder, name)
+                path = Path(directory, name)
                 with contextlib.suppress(OSError):  # it was removed meanwhile
                     if path.is_file() and not path.is_symlink():
                         written_ns["/" / path.relative_to(root)] = path.stat().st_mtime_ns
         if written_ns:
             return sorted(written_ns, key=written_ns.__getitem__)[-PATHS_MAX:]
-    sys.exit("no running server has a file in its data folder")
+    sys.exit("no running server has a file in its data directory")
 
 
 def main(state: str, verb: str, data: str = "", *pids: str) -> str:

@@ -8,20 +8,20 @@ import pytest
 from splitbrain.harness.cli import main
 from tests.support import ROOT
 
-FOLDER = ROOT / "examples" / "histories" / "delivery"
+DIRECTORY = ROOT / "examples" / "histories" / "delivery"
 # The rows of the README's table: (file, outcome, anomaly or "").
-CASES = re.findall(r"^\| (\S+\.jsonl) \| (\w+) \| (\S*) \|", (FOLDER / "README.md").read_text(), re.MULTILINE)
+CASES = re.findall(r"^\| (\S+\.jsonl) \| (\w+) \| (\S*) \|", (DIRECTORY / "README.md").read_text(), re.MULTILINE)
 
 
 def test_every_history_is_listed():
     assert len(CASES) == 82
-    assert {name for name, _, _ in CASES} == {path.name for path in FOLDER.glob("*.jsonl")}
+    assert {name for name, _, _ in CASES} == {path.name for path in DIRECTORY.glob("*.jsonl")}
 
 
 @pytest.mark.parametrize(("name", "outcome", "anomaly"), CASES)
 def test_a_history_gets_its_verdict_and_a_page(name, outcome, anomaly, capsys, tmp_path):
     page = tmp_path / "report.html"
-    arguments = ["check", str(FOLDER / name), "--json", "--verify", "all"]
+    arguments = ["check", str(DIRECTORY / name), "--json", "--verify", "all"]
     if anomaly:
         arguments += ["--html", str(page)]
     main(arguments)

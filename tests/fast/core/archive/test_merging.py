@@ -112,14 +112,16 @@ def list_gaps(store: Path, *jobs: Path, **options) -> list[str]:
 
 def test_a_job_that_did_not_run_again_is_stale_unless_its_pipeline_is_the_same(tmp_path: Path) -> None:
     for pipelines, expected in ((("", ""), ["job a is stale"]), (("1", "2"), ["job a is stale"]), (("1", "1"), [])):
-        folder = tmp_path / "-".join(pipelines)
-        a = make_job(folder / "a", "01T01", "kill", "lost")
-        b = make_job(folder / "b", "01T01", "pause")
-        assert list_gaps(folder / "store", a, b, pipeline=pipelines[0]) == []
+        directory = tmp_path / "-".join(pipelines)
+        a = make_job(directory / "a", "01T01", "kill", "lost")
+        b = make_job(directory / "b", "01T01", "pause")
+        assert list_gaps(directory / "store", a, b, pipeline=pipelines[0]) == []
         make_job(b, "01T02", "pause")
         for _ in range(2):
-            assert list_gaps(folder / "store", a, b, pipeline=pipelines[1]) == expected
-    assert list_states(folder / "store") == [("lost", "new")], "running another job again does not make the night green"
+            assert list_gaps(directory / "store", a, b, pipeline=pipelines[1]) == expected
+    assert list_states(directory / "store") == [("lost", "new")], (
+        "running another job again does not make the night green"
+    )
 
 
 def test_a_pipeline_that_is_run_again_days_later_stays_red(tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ def store(tmp_path: Path) -> Path:
 
 
 def days_kept(store: Path) -> list[int]:
-    """The days whose runs still have their plans. The folder of a run begins with its date, YYYYMMDD."""
+    """The days whose runs still have their plans. The directory of a run begins with its date, YYYYMMDD."""
     return sorted(int(path.parent.name[6:8]) for path in store.glob("*/2*/plan.json"))
 
 
@@ -51,8 +51,8 @@ def test_a_size_keeps_the_newest_runs_that_fit(store: Path) -> None:
     assert days_kept(store) == [2, 3]
 
 
-def test_protected_runs_and_foreign_folders_are_kept(store: Path) -> None:
-    """A run that goes on, the newest evidence of a known finding, a spared run, and folders of others."""
+def test_protected_runs_and_foreign_directories_are_kept(store: Path) -> None:
+    """A run that goes on, the newest evidence of a known finding, a spared run, and directories of others."""
     make_run(store, 1, "stale-read")
     make_run(store, 2, "stale-read")
     spared = make_run(store, 3)
@@ -69,7 +69,7 @@ def test_protected_runs_and_foreign_folders_are_kept(store: Path) -> None:
     assert (notes / "plan.json").exists()
 
 
-def test_an_index_from_elsewhere_cannot_name_other_folders(store: Path) -> None:
+def test_an_index_from_elsewhere_cannot_name_other_directories(store: Path) -> None:
     make_run(store, 1)
     victim = store.parent / "20201001T020000-000001"
     victim.mkdir()

@@ -12,57 +12,57 @@ import pytest
 
 from splitbrain.base import ledger, shutdown
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.base.ledger import Ledger, LedgerEntry, temporary_folder
+from splitbrain.base.ledger import Ledger, LedgerEntry, temporary_directory
 from tests.support.leftovers import remove_leftovers
 
 
 @pytest.fixture(autouse=True)
 def ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Give the test its own state folder and temporary folder. Returns the folder of ledgers."""
+    """Give the test its own state directory and temporary directory. Returns the directory of ledgers."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     (tmp_path / "tmp").mkdir()
     monkeypatch.setattr("tempfile.gettempdir", lambda: str(tmp_path / "tmp"))
     return tmp_path / "state" / "splitbrain"
 
 
-def plant_ledger(folder: Path, *entries: LedgerEntry, name: str = "run-00.jsonl", mode: int = 0o700) -> Path:
+def plant_ledger(directory: Path, *entries: LedgerEntry, name: str = "run-00.jsonl", mode: int = 0o700) -> Path:
     """A ledger that nobody holds, as a killed harness would have left it."""
-    folder.mkdir(parents=True, exist_ok=True)
-    folder.chmod(mode)
-    (folder / name).write_bytes(b"".join(msgspec.json.encode(entry) + b"\n" for entry in entries))
-    return folder / name
+    directory.mkdir(parents=True, exist_ok=True)
+    directory.chmod(mode)
+    (directory / name).write_bytes(b"".join(msgspec.json.encode(entry) + b"\n" for entry in entries))
+    return directory / name
 
 
-def test_a_folder_is_written_down_before_it_is_made(monkeypatch: pytest.MonkeyPatch, ledgers: Path) -> None:
+def test_a_directory_is_written_down_before_it_is_made(monkeypatch: pytest.MonkeyPatch, ledgers: Path) -> None:
     made = []
     ledger.choose_state_directory()
 
-    def mkdir(folder: Path, *_arguments: object, **_settings: object) -> None:
-        if folder.name.startswith("splitbrain-run-1-"):
+    def mkdir(directory: Path, *_arguments: object, **_settings: object) -> None:
+        if directory.name.startswith("splitbrain-run-1-"):
             (file,) = ledgers.iterdir()
-            made.append((folder, msgspec.json.decode(file.read_bytes(), type=LedgerEntry)))
+            made.append((directory, msgspec.json.decode(file.read_bytes(), type=LedgerEntry)))
 
     with Ledger("run-1") as entries:
         monkeypatch.setattr(Path, "mkdir", mkdir)
-        folder = entries.make_folder()
+        directory = entries.make_directory()
         monkeypatch.undo()
-    assert made == [(folder, LedgerEntry("folder", str(folder)))]
+    assert made == [(directory, LedgerEntry("directory", str(directory)))]
 
 
 def test_nothing_is_left_of_a_run_that_is_over(tmp_path: Path, ledgers: Path) -> None:
-    with temporary_folder() as folder:
-        (folder / "nodes").mkdir()
-        assert folder.stat().st_mode & 0o777 == 0o700
+    with temporary_directory() as directory:
+        (directory / "nodes").mkdir()
+        assert directory.stat().st_mode & 0o777 == 0o700
         assert remove_leftovers() == [], "its harness is alive"
     assert list(ledgers.iterdir()) == list((tmp_path / "tmp").iterdir()) == []
 
 
 @pytest.mark.parametrize("mode", [0o755, 0o777, 0o750, 0o1777])
-def test_a_ledger_in_a_folder_that_others_can_open_is_not_trusted(tmp_path: Path, ledgers: Path, mode: int) -> None:
+def test_a_ledger_in_a_directory_that_others_can_open_is_not_trusted(tmp_path: Path, ledgers: Path, mode: int) -> None:
     victim = tmp_path / "splitbrain-victim"
     victim.mkdir()
-    plant_ledger(ledgers, LedgerEntry("folder", str(victim)), mode=mode)
-    plant_ledger(tmp_path / "tmp" / f"splitbrain-{os.geteuid()}", LedgerEntry("folder", str(victim)), mode=mode)
+    plant_ledger(ledgers, LedgerEntry("directory", str(victim)), mode=mode)
+    plant_ledger(tmp_path / "tmp" / f"splitbrain-{os.geteuid()}", LedgerEntry("directory", str(victim)), mode=mode)
     assert remove_leftovers(everything=True) == []
     assert victim.exists()
 
@@ -72,7 +72,7 @@ def test_a_ledger_behind_a_link_or_of_another_user_is_not_trusted(
 ) -> None:
     victim = tmp_path / "splitbrain-victim"
     victim.mkdir()
-    plant_ledger(tmp_path / "elsewhere", LedgerEntry("folder", str(victim)))
+    plant_ledger(tmp_path / "elsewhere", LedgerEntry("directory", str(victim)))
     ledgers.parent.mkdir()
     ledgers.symlink_to(tmp_path / "elsewhere")
     assert remove_leftovers(everything=True) == []
@@ -86,12 +86,12 @@ def test_a_ledger_behind_a_link_or_of_another_user_is_not_trusted(
 @pytest.mark.parametrize(
     ("kind", "name"),
     [
-        ("folder", "{}/precious"),
-        ("folder", "{}/splitbrain-x/../precious"),
-        ("folder", "{}/splitbrain-link"),
-        ("folder", "{}/splitbrain-file"),
-        ("folder", "precious"),
-        ("folder", "/"),
+        ("directory", "{}/precious"),
+        ("directory", "{}/splitbrain-x/../precious"),
+        ("directory", "{}/splitbrain-link"),
+        ("directory", "{}/splitbrain-file"),
+        ("directory", "precious"),
+        ("directory", "/"),
         ("namespace", "production"),
         ("namespace", "-all"),
         ("link", "eth0"),
@@ -130,15 +130,15 @@ def test_a_damaged_entry_stays_until_the_user_has_seen_it(ledgers: Path, line: b
 
 
 def test_an_entry_without_its_details_does_not_stop_the_cleanup(ledgers: Path, tmp_path: Path) -> None:
-    folder = tmp_path / "splitbrain-run-00000000"
-    folder.mkdir()
-    plant_ledger(ledgers, LedgerEntry("fault", "drain"), LedgerEntry("folder", str(folder)))
+    directory = tmp_path / "splitbrain-run-00000000"
+    directory.mkdir()
+    plant_ledger(ledgers, LedgerEntry("fault", "drain"), LedgerEntry("directory", str(directory)))
     with pytest.raises(InfrastructureError, match="Cannot undo fault drain"):
         remove_leftovers()
-    assert not folder.exists()
+    assert not directory.exists()
 
 
-def test_no_folder_is_created_if_its_entry_does_not_fit_on_the_disk(tmp_path: Path) -> None:
+def test_no_directory_is_created_if_its_entry_does_not_fit_on_the_disk(tmp_path: Path) -> None:
     class AlmostFull(io.BytesIO):
         name = "ledger"
 
@@ -149,7 +149,7 @@ def test_no_folder_is_created_if_its_entry_does_not_fit_on_the_disk(tmp_path: Pa
         real_file = entries._file
         entries._file = AlmostFull()
         with pytest.raises(InfrastructureError, match="the disk is full"):
-            entries.make_folder()
+            entries.make_directory()
         entries._file = real_file
     assert list((tmp_path / "tmp").iterdir()) == []
 
@@ -157,13 +157,13 @@ def test_no_folder_is_created_if_its_entry_does_not_fit_on_the_disk(tmp_path: Pa
 def test_a_safe_place_is_found_or_the_run_refuses(
     tmp_path: Path, ledgers: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The state folder, and then the temporary folder too, already exists with unsafe permissions."""
+    """The state directory, and then the temporary directory too, already exists with unsafe permissions."""
     fallback = tmp_path / "tmp" / f"splitbrain-{os.geteuid()}"
     plant_ledger(ledgers, mode=0o777)
-    with temporary_folder():
+    with temporary_directory():
         assert len(list(fallback.iterdir())) == 1
     fallback.chmod(0o755)
-    with pytest.raises(InfrastructureError, match="There is no safe place"), temporary_folder():
+    with pytest.raises(InfrastructureError, match="There is no safe place"), temporary_directory():
         pass
 
 
@@ -171,23 +171,23 @@ def test_ledgers_are_in_one_place_and_a_test_never_sees_those_of_others(
     tmp_path: Path, ledgers: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fallback = tmp_path / "tmp" / f"splitbrain-{os.geteuid()}"
-    assert ledger._list_candidate_folders() == [ledgers, fallback]
+    assert ledger._list_candidate_directories() == [ledgers, fallback]
     monkeypatch.delenv("XDG_STATE_HOME")
     monkeypatch.setenv("HOME", str(tmp_path))
     home = Path(pwd.getpwuid(os.geteuid()).pw_dir)
-    assert ledger._list_candidate_folders() == [home / ".local" / "state" / "splitbrain", fallback]
+    assert ledger._list_candidate_directories() == [home / ".local" / "state" / "splitbrain", fallback]
     monkeypatch.setattr("pwd.getpwuid", {}.__getitem__)  # raises KeyError, as for an unknown user
-    assert ledger._list_candidate_folders() == [fallback]
+    assert ledger._list_candidate_directories() == [fallback]
 
 
-def test_no_folder_is_made_where_everybody_could_replace_it(tmp_path: Path) -> None:
+def test_no_directory_is_made_where_everybody_could_replace_it(tmp_path: Path) -> None:
     (tmp_path / "open").mkdir()
     (tmp_path / "open").chmod(0o777)
-    with pytest.raises(InfrastructureError, match="everybody can replace"), temporary_folder(tmp_path / "open"):
+    with pytest.raises(InfrastructureError, match="everybody can replace"), temporary_directory(tmp_path / "open"):
         pass
     (tmp_path / "open").chmod(0o1777)
-    with temporary_folder(tmp_path / "open") as folder:
-        assert folder.parent == tmp_path / "open"
+    with temporary_directory(tmp_path / "open") as directory:
+        assert directory.parent == tmp_path / "open"
 
 
 def test_two_cleanups_at_once_do_not_disturb_a_run_that_begins(monkeypatch: pytest.MonkeyPatch, ledgers: Path) -> None:
@@ -203,7 +203,7 @@ def test_two_cleanups_at_once_do_not_disturb_a_run_that_begins(monkeypatch: pyte
 
     monkeypatch.setattr(ledger.fcntl, "flock", flock)
     with Ledger() as entries:
-        entries.make_folder()
+        entries.make_directory()
         assert len(list(ledgers.iterdir())) == 1
         assert not seen[0].exists()
 
@@ -214,34 +214,34 @@ def test_mounts_are_found_behind_a_link_and_with_a_space(tmp_path: Path, monkeyp
     monkeypatch.setattr("splitbrain.base.host_resources.MOUNTS", tmp_path / "mountinfo")
     commands: list[list[str]] = []
     monkeypatch.setattr("splitbrain.base.commands.run", commands.append)
-    with temporary_folder(tmp_path / "link") as folder:
-        assert folder.parent.name == "with space"
-        escaped = str(folder).replace(" ", "\\040")
+    with temporary_directory(tmp_path / "link") as directory:
+        assert directory.parent.name == "with space"
+        escaped = str(directory).replace(" ", "\\040")
         (tmp_path / "mountinfo").write_text(f"36 35 7:3 / {escaped}/n1 rw - ext4 /dev/loop3 rw\n")
-    assert commands == [["umount", "--lazy", f"{folder}/n1"]]
+    assert commands == [["umount", "--lazy", f"{directory}/n1"]]
 
 
-def test_a_folder_that_stays_does_not_stop_the_cleanup(
+def test_a_directory_that_stays_does_not_stop_the_cleanup(
     tmp_path: Path, ledgers: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    folders = [tmp_path / f"splitbrain-{name}" for name in ("stuck", "second", "third")]
-    stuck, second, third = folders
-    for folder in folders:
-        folder.mkdir()
+    directories = [tmp_path / f"splitbrain-{name}" for name in ("stuck", "second", "third")]
+    stuck, second, third = directories
+    for directory in directories:
+        directory.mkdir()
     kept = plant_ledger(
-        ledgers, LedgerEntry("folder", str(stuck)), LedgerEntry("folder", str(second)), name="a-00.jsonl"
+        ledgers, LedgerEntry("directory", str(stuck)), LedgerEntry("directory", str(second)), name="a-00.jsonl"
     )
-    plant_ledger(ledgers, LedgerEntry("folder", str(third)), name="b-00.jsonl")
+    plant_ledger(ledgers, LedgerEntry("directory", str(third)), name="b-00.jsonl")
     monkeypatch.setattr("splitbrain.base.host_resources.RETRIES_S", (0.0,))
 
-    def remove_unless_stuck(folder: Path, **_settings: object) -> None:
-        if folder != stuck:
-            folder.rmdir()
+    def remove_unless_stuck(directory: Path, **_settings: object) -> None:
+        if directory != stuck:
+            directory.rmdir()
 
     with monkeypatch.context() as patch, pytest.raises(InfrastructureError, match="stuck could not be removed"):
         patch.setattr("shutil.rmtree", remove_unless_stuck)
         remove_leftovers()
-    assert [folder for folder in folders if folder.exists()] == [stuck]
+    assert [directory for directory in directories if directory.exists()] == [stuck]
     assert list(ledgers.iterdir()) == [kept]
 
 

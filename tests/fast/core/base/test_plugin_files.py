@@ -15,9 +15,9 @@ FAULTS = {"murder": registry.load("faults", "kill")}
 """
 
 
-def write_plugin(folder: Path, source: str, name: str = "mine.py") -> str:
-    (folder / name).write_text(source)
-    return str(folder / name)
+def write_plugin(directory: Path, source: str, name: str = "mine.py") -> str:
+    (directory / name).write_text(source)
+    return str(directory / name)
 
 
 @pytest.mark.parametrize("group", registry.GROUPS)

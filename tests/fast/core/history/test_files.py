@@ -107,7 +107,7 @@ def test_files_of_others_may_be_compressed(name: str, tmp_path: Path) -> None:
     text = b"{:type :invoke, :process 0, :f :read}\n{:type :ok, :process 0, :f :read, :value 1}\n"
     path.write_bytes(gzip.compress(text))
     assert [op.value for op in read_history(path).events] == [None, 1]
-    if name == "history.edn.gz":  # this name is also found in a folder
+    if name == "history.edn.gz":  # this name is also found in a directory
         assert len(read_history(tmp_path).events) == 2
 
 

@@ -49,12 +49,12 @@ def stored_run(tmp_path):
     return str(tmp_path / "latest")
 
 
-def write_history(folder, key_count):
+def write_history(directory, key_count):
     """Write a file with one write for each key, and return its path."""
     events = [{"splitbrain": 1, "model": "register"}]
     for key in range(key_count):
         events += [{"process": 0, "type": kind, "f": "write", "key": key, "value": 1} for kind in ("invoke", "ok")]
-    path = folder / "history.jsonl"
+    path = directory / "history.jsonl"
     path.write_text("".join(json.dumps(event) + "\n" for event in events))
     return str(path)
 

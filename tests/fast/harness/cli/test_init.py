@@ -1,4 +1,4 @@
-"""`splitbrain init` writes a plan that fits the folder."""
+"""`splitbrain init` writes a plan that fits the directory."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ PLAN = Path("plan.toml")
 
 
 @pytest.fixture(autouse=True)
-def empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An empty folder, in which every Compose project seems to have three containers."""
+def empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An empty directory, in which every Compose project seems to have three containers."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(ComposeEnvironment, "refused", lambda _self, _options: None)
     monkeypatch.setattr(ComposeEnvironment, "register_secrets", lambda _self, _options: None)
@@ -37,7 +37,7 @@ def init(services: str) -> dict:
     return read_fields(PLAN)["options"]
 
 
-def test_the_plan_for_an_empty_folder_runs(capsys: Output) -> None:
+def test_the_plan_for_an_empty_directory_runs(capsys: Output) -> None:
     assert main(["init"]) == 0
     assert "  splitbrain run plan.toml\n" in capsys.readouterr().out
     assert main(["run", "plan.toml", "--seed", "1", "--time-limit", "1", "--nemesis", "none"]) == 0

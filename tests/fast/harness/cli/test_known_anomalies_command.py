@@ -31,7 +31,7 @@ Play = Callable[..., tuple[int, list[str]]]
 @pytest.fixture(autouse=True)
 def one_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(entries, "FOLDER", tmp_path)
+    monkeypatch.setattr(entries, "DIRECTORY", tmp_path)
     write_entry()
 
 

@@ -24,8 +24,8 @@ REFUSED_CAS = """{"process":0,"type":"invoke","f":"write","value":5}
 """
 
 
-def snapshot(folder: Path) -> dict[Path, bytes]:
-    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+def snapshot(directory: Path) -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 
 
 def test_a_check_keeps_a_stored_violation_and_stays_inside_its_run(tmp_path: Path) -> None:

@@ -24,7 +24,7 @@ Output = pytest.CaptureFixture[str]
 
 @pytest.fixture(autouse=True)
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An empty folder, on a machine whose Docker engine answers and which needs no namespace."""
+    """An empty directory, on a machine whose Docker engine answers and which needs no namespace."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("COLUMNS", "80")
     pretend_docker_works(monkeypatch)
@@ -106,7 +106,7 @@ def test_the_repeat_command_names_the_system_first() -> None:
         ("counterexample.txt", "the name of a plan file ends in .toml or .json"),
         ("plan.toml --matrix", "leave out plan.toml"),
         ("history.jsonl", "`splitbrain check history.jsonl`"),
-        (".", "is a folder: name a file in it, such as my_store.py"),
+        (".", "is a directory: name a file in it, such as my_store.py"),
         ("etcd --server x", "--server is for your own server"),
         ("--time 5", "Did you mean '--time-limit'?"),
         ("--xyzzy 5", "unknown option --xyzzy. See --help."),
@@ -284,7 +284,7 @@ def test_the_help_of_etcd_has_its_own_defaults_and_options(capsys: Output) -> No
         ("etcd@3.3.8 --image recipe", 254, "etcd 3.3.8 has no recipe"),
         ("etcd@/no/such", 254, "/no/such is no build of etcd: there is no executable /no/such/bin/etcd"),
         ("zookeeper@/no/such", 254, "there is no /no/such/lib/zookeeper*.jar"),
-        ("etcd --upgrade-to /no/such", 254, "--upgrade-to takes no folder"),
+        ("etcd --upgrade-to /no/such", 254, "--upgrade-to takes no directory"),
         ("mysql@8.0.29", 254, "too old"),
         ("mysql --nemesis mysql-fail-over --nodes 1", 254, "needs --nodes 2 or more"),
         ("kubernetes --image official", 254, "no official image; leave out --image, or name an image.\n"),

@@ -93,7 +93,7 @@ def test_the_page_shows_nothing_from_behind_a_link(name: str, run: Run, tmp_path
     assert run.report_path.read_bytes() == original
 
 
-def test_a_report_does_not_read_logs_through_a_linked_folder(run: Run, tmp_path: Path) -> None:
+def test_a_report_does_not_read_logs_through_a_linked_directory(run: Run, tmp_path: Path) -> None:
     run.log("history", clock_ns=0)
     assert main(["show", str(run.path), "--format", "files"]) == 0
     original = run.report_path.read_bytes()

@@ -16,7 +16,7 @@ SHORT = ["--nodes", "3", "--time-limit", "0.3", "--quiet-period", "0", "--nemesi
 
 
 @pytest.fixture(autouse=True)
-def empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("SPLITBRAIN_STORE", raising=False)
     monkeypatch.setenv("CI", "true")  # no browser

@@ -31,8 +31,8 @@ SYSTEM = MyStore(honest=True)
 
 
 @pytest.fixture(autouse=True)
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """The current folder, with mine/honest.py, which imports a module beside it."""
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """The current directory, with mine/honest.py, which imports a module beside it."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("SPLITBRAIN_STORE", raising=False)
     monkeypatch.setenv("CI", "true")  # no browser
@@ -58,16 +58,16 @@ def make_run(capsys: Output, *words: str) -> dict:
     return json.loads(capsys.readouterr().out)
 
 
-def test_a_file_runs_and_later_commands_find_it_from_another_folder(
-    folder: Path, capsys: Output, monkeypatch: pytest.MonkeyPatch
+def test_a_file_runs_and_later_commands_find_it_from_another_directory(
+    directory: Path, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     result = make_run(capsys, "./mine/honest.py")
     run = Path(result["run"]).resolve()
-    assert run.parent == folder / "store" / "honest-register"
+    assert run.parent == directory / "store" / "honest-register"
     assert result["title"] == "honest / register on sim"
 
     begin_session(monkeypatch, "me")
-    monkeypatch.chdir(folder / "store")
+    monkeypatch.chdir(directory / "store")
     for command in ("replay", "show", "check"):
         assert main([command, str(run)]) == 0
         assert capsys.readouterr().err == ""
@@ -182,11 +182,11 @@ def test_an_exit_before_the_run_is_no_verdict(capsys: Output) -> None:
     assert "line 5: SystemExit: 0." in capsys.readouterr().err
 
 
-def test_only_the_file_can_import_what_lies_beside_it(folder: Path) -> None:
+def test_only_the_file_can_import_what_lies_beside_it(directory: Path) -> None:
     Path("mine/planted.py").touch()
     assert main(["run", "mine/honest.py", "--dry-run"]) == 0
     assert importlib.util.find_spec("planted") is None
-    assert str(folder / "mine") not in sys.path  # workers get this path
+    assert str(directory / "mine") not in sys.path  # workers get this path
 
 
 def test_a_file_that_fails_to_load_is_not_remembered() -> None:

@@ -11,7 +11,7 @@ from splitbrain.harness.environments.disk import RealDisk
 from splitbrain.harness.environments.simulation.disk import SimDisk
 from splitbrain.randomness.streams import Random
 
-FACTORIES = {"real": lambda folder: RealDisk(folder), "simulated": lambda folder: SimDisk(Random(1))}
+FACTORIES = {"real": lambda directory: RealDisk(directory), "simulated": lambda directory: SimDisk(Random(1))}
 
 
 @pytest.fixture(params=FACTORIES)
@@ -87,7 +87,7 @@ def test_a_removed_file_is_gone_and_can_be_made_again(disk):
     assert disk.read("log") == b"z"
 
 
-def test_folders_are_made_as_needed_and_are_no_files(disk):
+def test_directories_are_made_as_needed_and_are_no_files(disk):
     disk.write("snapshots/1/data", b"s")
     disk.append("log", b"l")
     disk.sync("snapshots/1/data")

@@ -193,9 +193,9 @@ def test_nodes_do_not_wait_for_a_founder_that_has_exited(monkeypatch):
 @pytest.mark.parametrize("is_full", [False, True])
 def test_a_full_disk_of_the_host_excuses_an_exit_and_fails_the_run(is_full, tmp_path, monkeypatch):
     usage = SimpleNamespace(total=1 << 30, free=1 << 29)
-    monkeypatch.setattr("shutil.disk_usage", lambda _folder: usage)
+    monkeypatch.setattr("shutil.disk_usage", lambda _directory: usage)
     node = FakeNode(TwoPrograms())
-    node.host_folders = [tmp_path]
+    node.host_directories = [tmp_path]
 
     async def exit_and_restart():
         if is_full:

@@ -7,7 +7,7 @@ from unittest.mock import ANY
 import pytest
 
 from splitbrain.base.errors import InfrastructureError, PlanError
-from splitbrain.harness.environments.linux.node_image import FOLDER
+from splitbrain.harness.environments.linux.node_image import DIRECTORY
 from splitbrain.harness.environments.linux.node_image.file_calls import (
     EVENTS,
     THREAD_STARTS,
@@ -186,7 +186,7 @@ def test_a_crash_point_for_new_names_passes_those_that_its_node_knows_and_those_
 
 
 def test_the_filter_in_containers_reports_the_calls_that_the_tracer_follows():
-    reported = re.findall(r"REPORT(?:_OPEN)?\(SYS_(\w+)", (FOLDER / "traced.c").read_text())
+    reported = re.findall(r"REPORT(?:_OPEN)?\(SYS_(\w+)", (DIRECTORY / "traced.c").read_text())
     assert sorted(reported) == sorted([*EVENTS, *THREAD_STARTS])
 
 

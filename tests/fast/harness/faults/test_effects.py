@@ -473,7 +473,7 @@ class MachinesWithFiles(FakeMachines):
 def test_a_disk_fault_is_proven_only_where_the_server_uses_a_file(kind: str) -> None:
     (start,), _ = run_faults(MachinesWithFiles(), f"start-{kind}", target="all")
     assert not start.value["proven"]
-    assert "file in its data folder" in start.value["evidence"]
+    assert "file in its data directory" in start.value["evidence"]
     machines = MachinesWithFiles()
     machines.files = ("wal/log",)
     (start,), _ = run_faults(machines, f"start-{kind}", target="all")

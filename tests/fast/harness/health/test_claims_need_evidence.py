@@ -50,9 +50,9 @@ def valid_run(tmp_path_factory):
 class RunCopy:
     """A copy of the run, with its events as data that a test changes."""
 
-    def __init__(self, finished, folder):
+    def __init__(self, finished, directory):
         self.test = finished.test
-        self.run = Run(shutil.copytree(finished.run.path, folder))
+        self.run = Run(shutil.copytree(finished.run.path, directory))
         self.header, *self.events = map(json.loads, self.run.history_path.read_text().splitlines())
         self.servers = self.events[-1]["value"]
         self.caveats = []

@@ -129,9 +129,9 @@ class HangingSystem(LeaderFollower):
         await super().program(machine, addresses, options)
 
 
-def run(system, folder, *faults):
+def run(system, directory, *faults):
     fields = {"nodes": 3, "concurrency": 2, "rate": 20.0, "time_limit_s": 4.0, "quiet_s": 0.2, "faults": list(faults)}
-    return execute(resolve(fields, system=system), folder)
+    return execute(resolve(fields, system=system), directory)
 
 
 def test_a_crash_is_a_finding_with_status_and_last_lines_also_when_judged_again(tmp_path):

@@ -190,7 +190,7 @@ def test_a_broken_executor_makes_a_checker_unknown():
     assert verdict.reason == "the checker failed with OSError: the cluster is gone."
 
 
-def test_a_missing_temporary_folder_is_explained(tmp_path, monkeypatch):
+def test_a_missing_temporary_directory_is_explained(tmp_path, monkeypatch):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "gone"))
     with pytest.raises(StoreError, match="Set TMPDIR"):
         Parts(Header(), count=2)

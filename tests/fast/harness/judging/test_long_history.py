@@ -175,17 +175,17 @@ def test_a_long_run_keeps_its_expected_anomalies_and_shows_them_again_without_a_
 
 
 def test_the_temporary_file_never_has_a_name(path, tmp_path, monkeypatch):
-    folder = tmp_path / "temporary"
-    folder.mkdir()
-    monkeypatch.setattr("tempfile.tempdir", str(folder))
+    directory = tmp_path / "temporary"
+    directory.mkdir()
+    monkeypatch.setattr("tempfile.tempdir", str(directory))
     monkeypatch.setattr(parts, "CHUNK_BYTES", 1)
     listings = []
 
-    def list_folder(function, budget, _):
-        listings.append(list(folder.iterdir()))
+    def list_directory(function, budget, _):
+        listings.append(list(directory.iterdir()))
         return function(budget)
 
-    monkeypatch.setattr(by_key, "call_isolated", list_folder)
+    monkeypatch.setattr(by_key, "call_isolated", list_directory)
     assert main(["check", str(path), *SMALL]) == 0
     assert listings
     assert not any(listings)

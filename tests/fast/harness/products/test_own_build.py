@@ -1,4 +1,4 @@
-"""`PRODUCT@FOLDER` runs the user's own build, and never the installed product in its place."""
+"""`PRODUCT@DIRECTORY` runs the user's own build, and never the installed product in its place."""
 
 from __future__ import annotations
 
@@ -24,16 +24,18 @@ def make_file(path: Path) -> Path:
     return path
 
 
-@pytest.mark.parametrize("subfolder", [".", "bin", "sbin"])
-def test_a_build_comes_before_the_installed_product_and_its_usual_folders(tmp_path: Path, subfolder: str) -> None:
-    own = make_file(tmp_path / "own" / subfolder / "postgres")
+@pytest.mark.parametrize("subdirectory", [".", "bin", "sbin"])
+def test_a_build_comes_before_the_installed_product_and_its_usual_directories(
+    tmp_path: Path, subdirectory: str
+) -> None:
+    own = make_file(tmp_path / "own" / subdirectory / "postgres")
     installed = make_file(tmp_path / "installed" / "postgres")
     system = registry.load("systems", f"postgres@{tmp_path}/own")
     path = server.extend_path(str(installed.parent), expand_search_path(system))
     assert shutil.which("postgres", path=path) == str(own)
 
 
-def test_a_folder_without_the_product_is_refused_although_the_product_is_installed(
+def test_a_directory_without_the_product_is_refused_although_the_product_is_installed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     installed = make_file(tmp_path / "installed" / "etcd")
@@ -51,19 +53,19 @@ def test_a_server_that_may_not_be_executed_is_refused(tmp_path: Path) -> None:
     assert f"no executable {tmp_path}/etcd" in why_no_image(system, "")
 
 
-def test_a_container_gets_no_build_whose_server_is_a_link_out_of_its_folder(tmp_path: Path) -> None:
+def test_a_container_gets_no_build_whose_server_is_a_link_out_of_its_directory(tmp_path: Path) -> None:
     real = make_file(tmp_path / "real" / "etcd")
-    for folder in ("linked", "real/bin"):
-        (tmp_path / folder).mkdir()
-        (tmp_path / folder / "etcd").symlink_to(real)
+    for directory in ("linked", "real/bin"):
+        (tmp_path / directory).mkdir()
+        (tmp_path / directory / "etcd").symlink_to(real)
     assert f"leads to {real}" in why_no_image(registry.load("systems", f"etcd@{tmp_path}/linked"), "")
     assert why_no_image(registry.load("systems", f"etcd@{tmp_path}/real"), "") == ""
 
 
-@pytest.mark.parametrize("folder", ["/src/a:b", "/src/etcd[1]", "/src/$HOME"])
-def test_a_folder_that_a_search_path_cannot_hold_is_refused(folder: str) -> None:
+@pytest.mark.parametrize("directory", ["/src/a:b", "/src/etcd[1]", "/src/$HOME"])
+def test_a_directory_that_a_search_path_cannot_hold_is_refused(directory: str) -> None:
     with pytest.raises(PlanError, match="rename or move"):
-        registry.load("systems", f"etcd@{folder}")
+        registry.load("systems", f"etcd@{directory}")
 
 
 def test_a_product_in_java_starts_from_the_jars_of_the_build_alone(tmp_path: Path) -> None:
@@ -81,7 +83,7 @@ def test_a_product_in_java_starts_from_the_jars_of_the_build_alone(tmp_path: Pat
     assert all(entry.startswith(str(tmp_path)) for entry in class_path)
 
 
-def test_a_plan_names_the_folder_by_its_absolute_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_plan_names_the_directory_by_its_absolute_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     assert find_subject(["etcd@./bin"]).system == f"etcd@{tmp_path}/bin"
 

@@ -17,8 +17,8 @@ def test_a_program_may_come_from_another_module_of_any_major_version(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     commands: list[Sequence[str]] = []
-    monkeypatch.setattr(recipes, "_find_go", lambda _folder: "go")
-    monkeypatch.setattr(recipes, "_run", lambda words, _folder, **_: commands.append(words))
+    monkeypatch.setattr(recipes, "_find_go", lambda _directory: "go")
+    monkeypatch.setattr(recipes, "_run", lambda words, _directory, **_: commands.append(words))
     recipe = go_module("example.org/server/v2@v2.1.0", server="cmd.Main()", control="example.org/control/v2/cmd.Main()")
     assert recipe.fetch is not None
     recipe.fetch(tmp_path, "amd64")
@@ -33,9 +33,9 @@ def micromamba(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Stand in for micromamba, and collect its arguments."""
     arguments: list[str] = []
 
-    def create(words: Sequence[str], folder: Path, **_: str) -> None:
+    def create(words: Sequence[str], directory: Path, **_: str) -> None:
         arguments.extend(words)
-        library = folder / "prefix" / "lib"
+        library = directory / "prefix" / "lib"
         library.mkdir(parents=True)
         (library / "libx.so.1").touch(0o700)
         (library / "libx.so").symlink_to("libx.so.1")
@@ -46,11 +46,11 @@ def micromamba(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return arguments
 
 
-def fetch_from_conda(folder: Path, pattern: str, architecture: str = "amd64") -> None:
+def fetch_from_conda(directory: Path, pattern: str, architecture: str = "amd64") -> None:
     recipe = conda("server=1.2", pattern)
     assert recipe.fetch is not None
-    folder.mkdir()
-    recipe.fetch(folder, architecture)
+    directory.mkdir()
+    recipe.fetch(directory, architecture)
 
 
 def test_conda_keeps_the_named_files_for_the_engines_processor(tmp_path: Path, micromamba: list[str]) -> None:

@@ -156,7 +156,7 @@ def test_after_sigterm_the_history_ends_with_its_mark_even_if_a_product_swallows
     assert all(op.f != FINAL_READS for op in events)
 
 
-def test_a_run_from_a_scratch_folder_is_kept_like_one_of_the_command(tmp_path):
+def test_a_run_from_a_scratch_directory_is_kept_like_one_of_the_command(tmp_path):
     kept = keep(execute(resolve(SHORT), tmp_path / "scratch"), tmp_path / "python")
     assert main(["run", str(kept.run.file("plan.json")), "--store", str(tmp_path / "command"), "--json"]) == 0
     other = tmp_path / "command" / "latest"

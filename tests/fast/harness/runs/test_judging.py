@@ -63,13 +63,13 @@ def test_the_system_of_a_run_says_which_log_lines_mean_a_crash(run, system, line
     assert [anomaly.certificate["line"] for anomaly in verdict.anomalies] == lines
 
 
-def test_a_folder_of_data_is_not_searched_for_crashes(run):
+def test_a_directory_of_data_is_not_searched_for_crashes(run):
     for name in ("n1/rollback/rows.bson", "n1/rollback.log"):
         path = run.path / "nodes" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text("panic: runtime error: index out of range\n")
     system = System()
-    system.kept_folders = ("rollback",)
+    system.kept_directories = ("rollback",)
     [checker], _ = find_log_checkers(run, Plan(), system, EMPTY)
     verdict = checker.check(EMPTY, Budget(10))
     assert [anomaly.certificate["file"] for anomaly in verdict.anomalies] == ["n1/rollback.log"]

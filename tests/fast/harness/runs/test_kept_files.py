@@ -1,4 +1,4 @@
-"""A run keeps the folders that a system names, and trusts no path that a node lists."""
+"""A run keeps the directories that a system names, and trusts no path that a node lists."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.ssh_connection import OUTPUT_BYTES_MAX
-from splitbrain.harness.runs.kept_files import SEND_PIECE, copy_folders
+from splitbrain.harness.runs.kept_files import SEND_PIECE, copy_directories
 
 
 class NodeWithFiles:
@@ -36,10 +36,10 @@ class NodeWithFiles:
 
 
 def copy(target: Path, *nodes: Any) -> None:
-    asyncio.run(copy_folders(nodes, ["rollback"], target))
+    asyncio.run(copy_directories(nodes, ["rollback"], target))
 
 
-def test_binary_files_arrive_whole_and_a_node_may_lack_the_folder(tmp_path: Path) -> None:
+def test_binary_files_arrive_whole_and_a_node_may_lack_the_directory(tmp_path: Path) -> None:
     content = bytes(range(251)) * 20_000  # more than one command can send
     copy(tmp_path, NodeWithFiles("n1", {}), NodeWithFiles("n2", {"/data/rollback/a/b.bson": content}))
     assert (tmp_path / "n2/rollback/a/b.bson").read_bytes() == content
@@ -47,7 +47,9 @@ def test_binary_files_arrive_whole_and_a_node_may_lack_the_folder(tmp_path: Path
 
 
 @pytest.mark.parametrize("path", ["/data/rollback/../../escaped", "/etc/passwd"])
-def test_a_path_outside_the_folder_is_refused_and_the_other_nodes_are_still_copied(tmp_path: Path, path: str) -> None:
+def test_a_path_outside_the_directory_is_refused_and_the_other_nodes_are_still_copied(
+    tmp_path: Path, path: str
+) -> None:
     with pytest.raises(InfrastructureError, match="n1 lists"):
         copy(tmp_path, NodeWithFiles("n1", {path: b"x"}), NodeWithFiles("n2", {"/data/rollback/a": b"y"}))
     assert [file.name for file in tmp_path.rglob("*") if file.is_file()] == ["a"]

@@ -8,7 +8,7 @@ import pytest
 from splitbrain.base.errors import PlanError, SplitbrainError, UsageError
 from splitbrain.harness.campaigns.hunt.faults import choose_kinds
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.runs.repeat_command import add_folder, repeat_command
+from splitbrain.harness.runs.repeat_command import add_directory, repeat_command
 from splitbrain.harness.runs.resolve import require_available, resolve
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan, Thresholds
@@ -264,9 +264,9 @@ def test_the_printed_command_keeps_an_option_whose_default_depends_on_the_client
     assert parse_plan(*shlex.split(repeat_command(plan))[2:]) == plan
 
 
-def test_a_plan_with_an_option_of_several_lines_is_repeated_from_its_folder():
+def test_a_plan_with_an_option_of_several_lines_is_repeated_from_its_directory():
     plan = parse_plan("--server", "prepare\nserve", "--client", "ask", "--nemesis", "none")
-    assert add_folder(repeat_command(plan), Path("my runs/1")) == "splitbrain run 'my runs/1/plan.json'"
+    assert add_directory(repeat_command(plan), Path("my runs/1")) == "splitbrain run 'my runs/1/plan.json'"
 
 
 def test_the_data_of_running_servers_is_neither_watched_nor_compacted():

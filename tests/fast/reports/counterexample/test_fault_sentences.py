@@ -10,6 +10,6 @@ def describe_power_failure(*phrases):
 
 
 def test_a_power_failure_says_what_it_undid():
-    sentence = describe_power_failure("the folder wal was not synced: log-2 gone", "log-1 is torn")
-    assert sentence == "n2 loses power. On n2, the folder wal was not synced: log-2 gone."
+    sentence = describe_power_failure("the directory wal was not synced: log-2 gone", "log-1 is torn")
+    assert sentence == "n2 loses power. On n2, the directory wal was not synced: log-2 gone."
     assert describe_power_failure() == "n2 loses power."

@@ -5,7 +5,7 @@ from splitbrain.archive.triage import triage
 from splitbrain.reports.html.index_page import render_index
 
 
-def test_the_name_of_a_folder_becomes_no_script_and_no_element() -> None:
+def test_the_name_of_a_directory_becomes_no_script_and_no_element() -> None:
     record = Record(
         run="javascript:alert(1)/1",
         at="2026-12-18T02:00:00+00:00",

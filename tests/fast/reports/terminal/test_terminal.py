@@ -67,10 +67,10 @@ def violation(history: History, **more: object) -> Result:
 
 
 def render_verdict(
-    result: Result, history: History | None, folder: Path, *, details: bool = False, **screen_settings: object
+    result: Result, history: History | None, directory: Path, *, details: bool = False, **screen_settings: object
 ) -> str:
     console = make_console(**screen_settings)
-    run = write_run(folder / "run", history or stale_history(), result)
+    run = write_run(directory / "run", history or stale_history(), result)
     print_verdict(result, build_counterexample(result, CounterexampleSources(history)), run, console, details=details)
     return output_of(console)
 
@@ -265,9 +265,9 @@ def stale_part(name: str, stale: int, reads: int) -> Verdict:
     )
 
 
-def render_details(verdict: Verdict, folder: Path) -> str:
+def render_details(verdict: Verdict, directory: Path) -> str:
     result = msgspec.structs.replace(result_of(stale_history(), []), verdicts=(verdict,))
-    return render_verdict(result, None, folder, details=True)
+    return render_verdict(result, None, directory, details=True)
 
 
 def test_staleness_is_shown_by_node_and_by_fault(tmp_path: Path) -> None:

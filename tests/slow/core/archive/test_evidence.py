@@ -48,7 +48,7 @@ DAMAGES = {
 
 
 @pytest.fixture(autouse=True)
-def folder(tmp_path, monkeypatch):
+def directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("night.toml").write_text(NIGHT)
     make_cases_here(monkeypatch)
@@ -80,19 +80,19 @@ def test_no_piece_of_evidence_can_be_removed_or_damaged_unnoticed(capsys):
         shutil.copytree(Path("clean", job.name), job, symlinks=True)
         return " ".join(gap.subject for gap in gaps)
 
-    folders = sorted(Path("jobs").glob("*/*/2*/"))
-    assert len(folders) == 7 + 3, "seven runs and three manifests"
-    for folder in folders:
-        is_manifest = folder.parent.name == "manifests"
-        named = str(folder.parent.parent) if is_manifest else str(folder)
-        for path in sorted(folder.iterdir()):
+    directories = sorted(Path("jobs").glob("*/*/2*/"))
+    assert len(directories) == 7 + 3, "seven runs and three manifests"
+    for directory in directories:
+        is_manifest = directory.parent.name == "manifests"
+        named = str(directory.parent.parent) if is_manifest else str(directory)
+        for path in sorted(directory.iterdir()):
             if path.name in EVIDENCE:
                 for name, damage in DAMAGES.items():
                     assert named in find_gaps(path, damage), f"{path} was {name}"
             elif path.is_file() and "single" in path.parts:
                 assert not find_gaps(path, Path.unlink), f"{path} is no evidence"
-        if folder.parts[1:3] != ("seeds", "manifests"):  # without a manifest, they are two single runs
-            assert str(folder.parent.parent) in find_gaps(folder, shutil.rmtree), f"{folder} was removed"
+        if directory.parts[1:3] != ("seeds", "manifests"):  # without a manifest, they are two single runs
+            assert str(directory.parent.parent) in find_gaps(directory, shutil.rmtree), f"{directory} was removed"
     for job in JOBS:
         assert f"job {job}" in find_gaps(Path(job), shutil.rmtree)
 

@@ -26,9 +26,9 @@ def record(number: int, outcome: str = "valid") -> Record:
 
 def test_an_index_of_ten_thousand_runs_is_made_in_seconds_and_grows_in_milliseconds(tmp_path: Path) -> None:
     for number in range(10_000):
-        folder = tmp_path / record(number).run
-        folder.mkdir(parents=True)
-        (folder / index.RECORD).write_bytes(record(number).to_line())
+        directory = tmp_path / record(number).run
+        directory.mkdir(parents=True)
+        (directory / index.RECORD).write_bytes(record(number).to_line())
     began = time.process_time()
     assert index.rebuild(tmp_path) == 10_000
     assert len(index.read(tmp_path)) == 10_000

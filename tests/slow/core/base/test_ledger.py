@@ -19,7 +19,7 @@ from splitbrain.harness.cli import main
 
 @pytest.fixture(autouse=True)
 def ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Give the test its own state folder and temporary folder. Returns the folder of ledgers."""
+    """Give the test its own state directory and temporary directory. Returns the directory of ledgers."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     (tmp_path / "tmp").mkdir()
     monkeypatch.setattr("tempfile.gettempdir", lambda: str(tmp_path / "tmp"))
@@ -28,9 +28,9 @@ def ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 KILLED = """
 import signal, os
-from splitbrain.base.ledger import Ledger, temporary_folder
-with Ledger("run-7") as ledger, temporary_folder():
-    (ledger.make_folder() / "data").write_text("x")
+from splitbrain.base.ledger import Ledger, temporary_directory
+with Ledger("run-7") as ledger, temporary_directory():
+    (ledger.make_directory() / "data").write_text("x")
     os.kill(os.getpid(), signal.SIGKILL)
 """
 
@@ -48,9 +48,9 @@ def test_leftovers_of_a_killed_harness_are_removed(
     printed = re.sub(r"/\S*/splitbrain-([\w-]+)-[0-9a-f]{8}", r"\1", capsys.readouterr().out)
     assert printed.splitlines() == [
         "Nothing was left behind under the run ID 'run-8'.",
-        "folder run-7, of the run run-7",
+        "directory run-7, of the run run-7",
         "1 removed.",
-        "folder work",
+        "directory work",
         "1 removed.",
     ]
     assert list(ledgers.iterdir()) == list((tmp_path / "tmp").iterdir()) == []

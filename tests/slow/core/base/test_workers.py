@@ -51,7 +51,7 @@ def test_ctrl_c_does_not_break_a_worker_that_is_starting(capfd: pytest.CaptureFi
 ABANDONS_POOL = """
 import os, signal, sys, time
 from pathlib import Path
-from splitbrain.base.ledger import temporary_folder
+from splitbrain.base.ledger import temporary_directory
 from splitbrain.base.workers import open_pool
 
 
@@ -62,8 +62,8 @@ class Deaf:
             pass
 
 
-def undone(folder):
-    with temporary_folder(Path(folder)):
+def undone(directory):
+    with temporary_directory(Path(directory)):
         Deaf()
         while True:  # a signal that comes just before a sleep does not end it
             time.sleep(0.01)
@@ -81,11 +81,11 @@ if __name__ == "__main__":
 def test_interrupted_workers_clean_up(tmp_path: Path) -> None:
     """Even where the interrupt falls into a finalizer, in which Python drops it."""
     program = tmp_path / "left.py"
-    folder = tmp_path / "folder"
+    directory = tmp_path / "directory"
     program.write_text(ABANDONS_POOL)
-    folder.mkdir()
-    process = subprocess.run([sys.executable, program, folder], capture_output=True, timeout=300, check=False)
+    directory.mkdir()
+    process = subprocess.run([sys.executable, program, directory], capture_output=True, timeout=300, check=False)
     assert process.returncode == 3
     assert process.stdout == b""
     assert process.stderr == b""
-    assert all(path.is_file() for path in folder.iterdir()), "a temporary folder was left"
+    assert all(path.is_file() for path in directory.iterdir()), "a temporary directory was left"

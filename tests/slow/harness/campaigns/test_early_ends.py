@@ -65,23 +65,23 @@ def run_dying(tmp_path, *words):
     campaign = Listed([DiesOnce(name="a", plan=test.plan, has_died=tmp_path / "died")])
     with open_workers(1, None, []) as workers:
         code = run_campaign(campaign, workers, tmp_path / "store").finish()
-    folders = {path.parent.resolve() for path in (tmp_path / "store").glob("*/2*/plan.json")}
-    return code, campaign.by_name()["a"].run, folders
+    directories = {path.parent.resolve() for path in (tmp_path / "store").glob("*/2*/plan.json")}
+    return code, campaign.by_name()["a"].run, directories
 
 
 def test_a_violation_that_a_dead_worker_recorded_stands(tmp_path):
     (tmp_path / "inventing.py").write_text(INVENTING)
-    code, run, folders = run_dying(tmp_path, str(tmp_path / "inventing.py"))
+    code, run, directories = run_dying(tmp_path, str(tmp_path / "inventing.py"))
     assert code == 1
-    assert folders == {run.path.resolve()}
+    assert directories == {run.path.resolve()}
     assert run.result().outcome == "violation"
     assert "Its worker was killed by signal 9" in run.result().reason
 
 
 def test_a_lost_attempt_without_a_violation_is_named_and_made_again(tmp_path, capsys):
-    code, run, folders = run_dying(tmp_path)
+    code, run, directories = run_dying(tmp_path)
     assert code == 0
-    (lost,) = folders - {run.path.resolve()}
+    (lost,) = directories - {run.path.resolve()}
     assert f"Its worker was killed by signal 9. What it recorded is in {lost}." in capsys.readouterr().err
     assert main(["runs", "summary", str(tmp_path / "store"), "--store", str(tmp_path / "merged")]) == 0
 

@@ -32,25 +32,25 @@ BUGGY = f"{SHORT} --wait-ms 300 --bug read-without-confirmation --nemesis partit
 
 @pytest.fixture(scope="module")
 def dask(tmp_path_factory):
-    """A scheduler and two workers on loopback, in a folder of their own. A worker that dies is started again."""
-    folder = tmp_path_factory.mktemp("dask")
-    scheduler_file = folder / "scheduler.json"
+    """A scheduler and two workers on loopback, in a directory of their own. A worker that dies is started again."""
+    directory = tmp_path_factory.mktemp("dask")
+    scheduler_file = directory / "scheduler.json"
     common = ["--no-dashboard", "--dashboard-address", "127.0.0.1:0", "--scheduler-file", str(scheduler_file)]
     scheduler = ["distributed.cli.dask_scheduler", "--host", "127.0.0.1", "--port", "0", *common]
     worker = ["distributed.cli.dask_worker", "--host", "127.0.0.1", "--nworkers", "2", "--nthreads", "1", *common]
-    worker += ["--local-directory", str(folder)]
-    environment = {**os.environ, "PYTHONPATH": str(ROOT), "TMPDIR": str(folder), "XDG_STATE_HOME": str(folder)}
-    with (folder / "dask.log").open("wb") as log, ExitStack() as stack:
+    worker += ["--local-directory", str(directory)]
+    environment = {**os.environ, "PYTHONPATH": str(ROOT), "TMPDIR": str(directory), "XDG_STATE_HOME": str(directory)}
+    with (directory / "dask.log").open("wb") as log, ExitStack() as stack:
         for words in (scheduler, worker):
             command = [sys.executable, "-m", *words]
-            process = subprocess.Popen(command, stdout=log, stderr=log, cwd=folder, env=environment)
+            process = subprocess.Popen(command, stdout=log, stderr=log, cwd=directory, env=environment)
             stack.callback(process.wait)
             stack.callback(process.terminate)
             while not (scheduler_file.exists() and scheduler_file.read_text().endswith("}")):
-                assert process.poll() is None, (folder / "dask.log").read_text()
+                assert process.poll() is None, (directory / "dask.log").read_text()
                 time.sleep(0.05)
         yield json.loads(scheduler_file.read_text())["address"].replace("tcp://", "dask://")
-    assert not (folder / "store").exists(), "a worker wrote to the client's store"
+    assert not (directory / "store").exists(), "a worker wrote to the client's store"
 
 
 @pytest.fixture(params=["local", "dask"])
@@ -58,8 +58,8 @@ def address(request):
     return request.getfixturevalue("dask") if request.param == "dask" else None
 
 
-def make_probes(folder, **acts):
-    return {name: Probe(name=name, log=folder / f"{name}.log", act=act) for name, act in acts.items()}
+def make_probes(directory, **acts):
+    return {name: Probe(name=name, log=directory / f"{name}.log", act=act) for name, act in acts.items()}
 
 
 def run_probes(cases, address, store, jobs=2):

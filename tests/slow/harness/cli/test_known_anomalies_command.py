@@ -17,7 +17,7 @@ from tests.support.made_entries import write_entry
 @pytest.fixture(autouse=True)
 def one_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(entries, "FOLDER", tmp_path)
+    monkeypatch.setattr(entries, "DIRECTORY", tmp_path)
     write_entry()
 
 

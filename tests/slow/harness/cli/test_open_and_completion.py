@@ -18,7 +18,7 @@ from tests.support import ROOT
 
 @pytest.fixture
 def latest_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Path:
-    """A stored run, the latest one, seen from its folder."""
+    """A stored run, the latest one, seen from its directory."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("SPLITBRAIN_STORE", raising=False)
     assert main(["run", "--time-limit", "500ms", "--quiet-period", "0", "--seed", "1", "--json"]) in (0, 2)

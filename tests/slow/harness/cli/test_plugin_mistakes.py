@@ -48,12 +48,12 @@ def command(tmp_path, capsys, monkeypatch):
     end_idle_processes()
 
 
-def write_history(folder, model="mine", f="peek", count=1):
+def write_history(directory, model="mine", f="peek", count=1):
     events = [{"splitbrain": 1, "model": model}]
     for number in range(count):
         events.append({"process": 0, "type": "invoke", "f": f, "key": number % 50})
         events.append({"process": 0, "type": "ok", "f": f, "key": number % 50, "value": 0})
-    (folder / "h.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
+    (directory / "h.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ HONEST = "from my_store import MyStore\n\nSYSTEM = MyStore(honest=True)\n"
 SHORT = ("--time-limit", "1", "--quiet-period", "0", "--nemesis", "none")
 
 
-@pytest.mark.parametrize("has_state", [True, False], ids=["with a folder for state", "without one"])
+@pytest.mark.parametrize("has_state", [True, False], ids=["with a directory for state", "without one"])
 def test_workers_load_the_file_and_the_modules_beside_it(has_state: bool, tmp_path: Path) -> None:
     (tmp_path / "mine").mkdir()
     shutil.copy(ROOT / "examples/my_store/my_store.py", tmp_path / "mine")

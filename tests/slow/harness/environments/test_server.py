@@ -46,13 +46,13 @@ def eventually(condition: Callable[[], object]) -> None:
         time.sleep(0.005)
 
 
-def size(folder: Path, name: str) -> int:
-    file = folder / name
+def size(directory: Path, name: str) -> int:
+    file = directory / name
     return file.stat().st_size if file.exists() else 0
 
 
-def sizes(folder: Path) -> list[int]:
-    return [size(folder, name) for name in NAMES]
+def sizes(directory: Path) -> list[int]:
+    return [size(directory, name) for name in NAMES]
 
 
 def attend(*command: str) -> subprocess.Popen[bytes]:
@@ -61,7 +61,7 @@ def attend(*command: str) -> subprocess.Popen[bytes]:
     assert process.stdin is not None
     with process.stdin:
         process.stdin.write(
-            server.ServerCommand(command, environment={}, user="", folder="/", search_path=[]).to_json()
+            server.ServerCommand(command, environment={}, user="", directory="/", search_path=[]).to_json()
         )
     return process
 
@@ -136,8 +136,8 @@ def test_the_newest_of_several_installed_versions_is_found_first(tmp_path: Path)
         (tmp_path / version / "bin").mkdir(parents=True)
         (tmp_path / version / "bin" / "serve").touch(mode=0o755)
     search_path = [f"{tmp_path}/15/bin", f"{tmp_path}/*/bin"]
-    folders = server.extend_path("/usr/bin", search_path).split(":")
-    assert folders[:5] == [*(f"{tmp_path}/{version}/bin" for version in ("15", "17", "15", "9.6")), "/usr/bin"]
+    directories = server.extend_path("/usr/bin", search_path).split(":")
+    assert directories[:5] == [*(f"{tmp_path}/{version}/bin" for version in ("15", "17", "15", "9.6")), "/usr/bin"]
     assert server.find_missing(["serve", f"{tmp_path}/*/bin/serve"], search_path) == ""
     assert server.find_missing(["sh", "serve"], []) == "serve"
     assert server.find_missing([f"{tmp_path}/*.jar"], search_path) == f"{tmp_path}/*.jar"

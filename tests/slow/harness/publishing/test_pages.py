@@ -52,9 +52,9 @@ def test_the_page_of_a_run_names_commits_and_the_tested_image(tmp_path, monkeypa
     monkeypatch.setitem(sys.modules, "mine", system)
     assert "mine.py" not in current_versions(system.Mine()), "git does not know it"
     for words in ("init -q", "add .", "-c user.name=a -c user.email=a@b commit -qm first"):
-        assert not commands.run(["git", *words.split()], folder=clone).returncode
+        assert not commands.run(["git", *words.split()], directory=clone).returncode
     versions = current_versions(system.Mine())
-    commit = commands.check(["git", "rev-parse", "--short=12", "HEAD"], folder=clone).strip()
+    commit = commands.check(["git", "rev-parse", "--short=12", "HEAD"], directory=clone).strip()
     assert versions["mine.py"] == f"commit {commit}"
     (clone / "mine.py").write_text("class Mine: changed = 1\n")
     assert current_versions(system.Mine())["mine.py"] == f"commit {commit} with changes"

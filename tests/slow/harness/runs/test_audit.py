@@ -131,11 +131,11 @@ class ByLeaders(ByDigests):
 class Audited:
     """Writes keys, and audits the cluster."""
 
-    def __init__(self, system, folder):
+    def __init__(self, system, directory):
         self.system = system
         self.cluster = system.cluster
         plan = Plan(nodes=len(NODES))
-        self.recorder = Recorder(folder / "history.jsonl", WORKLOAD.header(plan), lambda: round(now_s() * 1e9))
+        self.recorder = Recorder(directory / "history.jsonl", WORKLOAD.header(plan), lambda: round(now_s() * 1e9))
         self.auditor = Auditor(
             plan,
             system,
@@ -183,11 +183,11 @@ class Audited:
         return "untested" if any(not gap.is_tolerated for gap in find_gaps(self.servers, [])) else "valid"
 
 
-def audit_at_the_end(system, folder):
+def audit_at_the_end(system, directory):
     """Write w0 to w4, and a minute later w5 to w9. Then audit."""
 
     async def work():
-        run = Audited(system, folder)
+        run = Audited(system, directory)
         with closing(run.recorder):
             for number in range(10):
                 run.write(f"w{number}", number)
@@ -247,11 +247,11 @@ def test_the_finding_names_the_replica_and_the_key_although_followers_refuse_rea
     assert "n2 had nothing for w7, while n1 and n3 had 7" in anomaly.sentence
 
 
-def audit_after_a_kill(system, folder):
+def audit_after_a_kill(system, directory):
     """Return the run, and for how long the next episode was held."""
 
     async def work():
-        run = Audited(system, folder)
+        run = Audited(system, directory)
         announcements = []
         with closing(run.recorder):
             async with run.auditor.between_episodes(lambda op: announcements.append((op.value["running"], now_s()))):

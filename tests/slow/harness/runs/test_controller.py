@@ -74,12 +74,12 @@ class FakeCluster(Cluster):
     def address(self, node):
         return node, 7000
 
-    async def collect_logs(self, folder):
+    async def collect_logs(self, directory):
         if self.logs_fail:
             raise InfrastructureError("The node n1 does not answer.")
         for node in self.nodes:
-            (folder / node).mkdir(parents=True)
-            (folder / node / "server.log").write_text("hello\n")
+            (directory / node).mkdir(parents=True)
+            (directory / node / "server.log").write_text("hello\n")
 
 
 class FakeEnvironment(Environment):

@@ -125,15 +125,15 @@ def to_toml(value: Any) -> str:
 @pytest.fixture(scope="module")
 def plug_in(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Install a second simulated system and environment, for this process and its workers."""
-    folder = tmp_path_factory.mktemp("plug-in")
-    (folder / "varied_plug_in.py").write_text(PLUG_IN)
-    metadata = folder / "varied-1.dist-info"
+    directory = tmp_path_factory.mktemp("plug-in")
+    (directory / "varied_plug_in.py").write_text(PLUG_IN)
+    metadata = directory / "varied-1.dist-info"
     metadata.mkdir()
     (metadata / "METADATA").write_text("Metadata-Version: 2.1\nName: varied\nVersion: 1\n")
     (metadata / "entry_points.txt").write_text(ENTRY_POINTS)
     with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(folder)
-        patch.setenv("PYTHONPATH", str(folder), prepend=os.pathsep)
+        patch.syspath_prepend(directory)
+        patch.setenv("PYTHONPATH", str(directory), prepend=os.pathsep)
         registry._entries.cache_clear()
         yield
     registry._entries.cache_clear()
@@ -142,11 +142,11 @@ def plug_in(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 @pytest.fixture(scope="module")
 def night(plug_in: None, tmp_path_factory: pytest.TempPathFactory) -> list[Run]:
     """The runs of one night, with a configuration for each variation."""
-    folder = tmp_path_factory.mktemp("night")
-    file = folder / "night.toml"
+    directory = tmp_path_factory.mktemp("night")
+    file = directory / "night.toml"
     file.write_text(f"configurations = {to_toml([vary(field)[1] for field in VARIATIONS])}\n")
-    main(["nightly", str(file), "--store", str(folder / "store"), "--jobs", "2"])
-    return [Run(path) for path in {plan.parent.resolve() for plan in folder.glob("store/*/*/plan.json")}]
+    main(["nightly", str(file), "--store", str(directory / "store"), "--jobs", "2"])
+    return [Run(path) for path in {plan.parent.resolve() for plan in directory.glob("store/*/*/plan.json")}]
 
 
 def observe_stored(run: Run) -> tuple[str, str]:

@@ -27,7 +27,7 @@ RUNNING = {"system": "etcd", "on": "running", "options": {"addresses": "127.0.0.
 
 
 @pytest.fixture(autouse=True)
-def _in_a_folder_of_its_own(tmp_path, monkeypatch):
+def _in_a_directory_of_its_own(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("splitbrain.harness.runs.own_faults.LATE_EFFECT_S", 0.0)
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))

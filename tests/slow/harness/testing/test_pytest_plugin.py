@@ -17,14 +17,14 @@ def store_of_its_own(tmp_path, monkeypatch):
     monkeypatch.setenv("SPLITBRAIN_STORE", str(tmp_path / "store"))
 
 
-def run_pytest(folder, *words):
-    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--rootdir", str(folder), *words]
-    return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=300).stdout
+def run_pytest(directory, *words):
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--rootdir", str(directory), *words]
+    return subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=300).stdout
 
 
 def test_the_example_finds_the_bug_shrinks_it_and_finds_nothing_in_the_honest_store():
     _, command = documents.commands(Path("docs/how-to/pytest.md"), "pytest")
-    program = Path(sys.executable).with_name("pytest")  # `python -m pytest` would put the current folder on the path
+    program = Path(sys.executable).with_name("pytest")  # `python -m pytest` would put the current directory on the path
     environment = {**os.environ, "PYTEST_ADDOPTS": "-p no:cacheprovider"}
     done = subprocess.run(
         [program, *command.words[1:]], cwd=ROOT, env=environment, capture_output=True, text=True, timeout=300
@@ -56,7 +56,7 @@ def test_it(judged):
 
 
 @pytest.mark.parametrize("path", ["my_store.py", "mine/my_store.py"])
-def test_a_system_file_is_found_beside_the_test_or_from_the_current_folder(tmp_path, monkeypatch, path):
+def test_a_system_file_is_found_beside_the_test_or_from_the_current_directory(tmp_path, monkeypatch, path):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     (tmp_path / "mine").mkdir()
     shutil.copy(ROOT / "examples/my_store/my_store.py", tmp_path / "mine")
@@ -104,14 +104,14 @@ def test_it(judged):
 """
 
 
-def orders(folder, command, **environment):
+def orders(directory, command, **environment):
     """Run a command. Returns the set orders that its failures print, and the first replay command."""
     excluded = ("PYTHONHASHSEED", "PYTEST_XDIST")  # of the pytest that runs this test
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(excluded)}
     path = f"{Path(sys.executable).parent}:{inherited['PATH']}"
     done = subprocess.run(
         ["sh", "-c", f"{command} -p no:cacheprovider --splitbrain-no-shrink"],
-        cwd=folder, env={**inherited, "PATH": path, **environment}, capture_output=True, text=True, timeout=300,
+        cwd=directory, env={**inherited, "PATH": path, **environment}, capture_output=True, text=True, timeout=300,
     )  # fmt: skip
     assert done.returncode == 1, done.stdout + done.stderr
     replay = re.search(r"^replay   (.*)$", done.stdout, re.MULTILINE)
@@ -128,9 +128,9 @@ def orders(folder, command, **environment):
 )
 def test_the_printed_replay_command_iterates_sets_in_the_same_order(tmp_path, command, environment):
     """Otherwise a server that iterates over a set would behave differently in the replay."""
-    folder = tmp_path / "its tests"
-    folder.mkdir()
-    (folder / "test_it.py").write_text(ORDERED)
+    directory = tmp_path / "its tests"
+    directory.mkdir()
+    (directory / "test_it.py").write_text(ORDERED)
     first, replay = orders(tmp_path, command, **environment)
     again, _ = orders(tmp_path, replay)
     assert again == first

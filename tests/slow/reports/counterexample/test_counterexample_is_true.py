@@ -50,17 +50,17 @@ def planted_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
             yield f"{name}, seed {seed}", build_plan(bug.setting, name, seed)
 
 
-def check_counterexample(plan: Plan, folder: Path) -> tuple[Any, list[str]]:
+def check_counterexample(plan: Plan, directory: Path) -> tuple[Any, list[str]]:
     """Run a plan. Returns its outcome, and the false claims of its counterexample."""
-    folder.mkdir()
-    run = Run(folder)
-    finished = execute(resolve(plan), folder, processor_limit_s=choose_limit_s(plan))
+    directory.mkdir()
+    run = Run(directory)
+    finished = execute(resolve(plan), directory, processor_limit_s=choose_limit_s(plan))
     if finished.exact is None:  # a planted bug may keep the cluster from starting
         return "failed", []
     result, _ = write_result(run, finished.result)
     if result.outcome != "violation":
         return result.outcome, []
-    return result.outcome, find_false_claims(folder)
+    return result.outcome, find_false_claims(directory)
 
 
 @pytest.mark.parametrize("name", WEAK)

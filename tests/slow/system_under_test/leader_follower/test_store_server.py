@@ -1,4 +1,4 @@
-"""The real server on real sockets: three nodes on loopback, killed and restarted on the folders they left."""
+"""The real server on real sockets: three nodes on loopback, killed and restarted on the directories they left."""
 
 import asyncio
 import contextlib
@@ -317,12 +317,12 @@ PATIENT = FAST | {"election_timeout_ms": 2000, "wait_ms": 2500, "fsync": "never"
 class ProcessCluster(Cluster):
     """Three nodes as processes on the packaged files, with a Python that finds no other package."""
 
-    def __init__(self, folder, addresses):
-        self.folder = folder
+    def __init__(self, directory, addresses):
+        self.directory = directory
         self.nodes = tuple(addresses)
         self.addresses = addresses
         for name, content in SYSTEM.recipe().files.items():
-            path = folder / "code" / name
+            path = directory / "code" / name
             path.parent.mkdir(parents=True, exist_ok=True)
             if isinstance(content, bytes):
                 path.write_bytes(content)
@@ -335,14 +335,14 @@ class ProcessCluster(Cluster):
 
     def start(self, node):
         members = members_at(self.addresses, SYSTEM.ports)
-        members[node].data = str(self.folder / node)
+        members[node].data = str(self.directory / node)
         command = SYSTEM.start(members[node], members, PATIENT | {"fencing": True, "replication": "quorum"}).command
         assert command[:2] == ["python3", "-S"]
         command[:2] = [sys.executable, "-S", "-B"]
-        environment = {"PYTHONPATH": str(self.folder / "code"), "PATH": os.environ["PATH"]}
-        with (self.folder / f"{node}.log").open("ab") as log:
+        environment = {"PYTHONPATH": str(self.directory / "code"), "PATH": os.environ["PATH"]}
+        with (self.directory / f"{node}.log").open("ab") as log:
             self.running[node] = subprocess.Popen(
-                command, cwd=self.folder, env=environment, stdout=log, stderr=log, stdin=subprocess.DEVNULL
+                command, cwd=self.directory, env=environment, stdout=log, stderr=log, stdin=subprocess.DEVNULL
             )
 
     def kill(self, node):

@@ -17,19 +17,19 @@ PREPARE = "import sys, setuptools.build_meta as b; b.prepare_metadata_for_build_
 
 @pytest.fixture
 def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The folder of a new product; on PYTHONPATH it is an installation, as `pip install -e` would make it."""
+    """The directory of a new product; on PYTHONPATH it is an installation, as `pip install -e` would make it."""
     monkeypatch.chdir(tmp_path)
     assert cli.main(["init", "my-store"]) == 0
-    folder = tmp_path / "my-store"
-    subprocess.run([sys.executable, "-c", PREPARE, "."], cwd=folder, check=True, capture_output=True, timeout=120)
-    return folder
+    directory = tmp_path / "my-store"
+    subprocess.run([sys.executable, "-c", PREPARE, "."], cwd=directory, check=True, capture_output=True, timeout=120)
+    return directory
 
 
-def splitbrain(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    environment = {**os.environ, "PYTHONPATH": str(folder)}
+def splitbrain(directory: Path, *words: str) -> subprocess.CompletedProcess[str]:
+    environment = {**os.environ, "PYTHONPATH": str(directory)}
     command = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())", *words]
     return subprocess.run(
-        command, cwd=folder, env=environment, capture_output=True, text=True, timeout=600, check=False
+        command, cwd=directory, env=environment, capture_output=True, text=True, timeout=600, check=False
     )
 
 

@@ -108,8 +108,8 @@ def traces(run_id: str) -> list[str]:
         except OSError:
             continue
     leftovers += [str(path) for path in Path("/run/netns").glob(f"*{run_id}*")]
-    for folder in ("/tmp", "/var/tmp", "/dev/shm"):
-        leftovers += [str(path) for path in Path(folder).glob(f"splitbrain-{run_id}*")]
+    for directory in ("/tmp", "/var/tmp", "/dev/shm"):
+        leftovers += [str(path) for path in Path(directory).glob(f"splitbrain-{run_id}*")]
     return leftovers
 
 
@@ -135,13 +135,13 @@ def kill_at(store: Path, after_s: float, environment: str, *words: str) -> int:
     return count_events(run)
 
 
-def kill_at_moments(folder: Path, count: int, longest_s: float, seed: int, *words: str) -> None:
+def kill_at_moments(directory: Path, count: int, longest_s: float, seed: int, *words: str) -> None:
     rng = random.Random(seed)
     moments = [longest_s * (index + rng.random()) / count for index in range(count)]  # one in each part of the run
     recorded: list[int] = []
     for slowness in (1, 2, 4):  # how much longer a busy machine takes to begin
         with ThreadPoolExecutor(AT_A_TIME) as threads:
-            stores = [folder / f"store {slowness} {index}" for index in range(count)]
+            stores = [directory / f"store {slowness} {index}" for index in range(count)]
             later = [slowness * after_s for after_s in moments]
             recorded += threads.map(lambda store, after_s: kill_at(store, after_s, *words), stores, later)
         if any(recorded):

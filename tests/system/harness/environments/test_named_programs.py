@@ -72,7 +72,7 @@ def wait_until(up: Up, holds: Any) -> bool:
 def test_programs_and_commands_get_what_their_start_says(up: Up, node: Node) -> None:
     store = ask(node, "store")
     assert store["uid"] != 0
-    assert (store["greeting"], store["folder"]) == ("hello", node.data)
+    assert (store["greeting"], store["directory"]) == ("hello", node.data)
     assert ask(node, "helper")["greeting"] is None
     assert up.do(node.run("printenv", "GREETING")) == "hello\n"
     with pytest.raises(RemoteError, match=r"^n1: `ls /nonexistent` gave exit status 2: .*No such file"):

@@ -35,13 +35,13 @@ STORES = {
 @pytest.mark.parametrize("language", gate_or_torture(STORES, ["go", "python"]))
 @pytest.mark.parametrize("fixed", ["", "1"], ids=["with its bug", "fixed"])
 def test_the_bug_of_a_store_is_found_by_a_command(language: str, fixed: str, tmp_path: Path) -> None:
-    folder = tmp_path / "examples"
-    shutil.copytree(EXAMPLES, folder)
+    directory = tmp_path / "examples"
+    shutil.copytree(EXAMPLES, directory)
     if language == "go":
         for name in ("store", "client"):
-            subprocess.run(["go", "build", "-o", name, f"{name}.go"], cwd=folder, check=True, timeout=300)
+            subprocess.run(["go", "build", "-o", name, f"{name}.go"], cwd=directory, check=True, timeout=300)
     server, client, faults = STORES[language]
-    assert judge(folder, server, client, *faults, fixed=fixed) == ("valid" if fixed else "invalid")
+    assert judge(directory, server, client, *faults, fixed=fixed) == ("valid" if fixed else "invalid")
 
 
 @pytest.mark.docker
@@ -69,13 +69,13 @@ def test_a_user_without_root_and_without_sbin_on_the_path_can_cut_links(tmp_path
     assert b"the packet filters block" in gzip.decompress((tmp_path / "latest/history.jsonl.gz").read_bytes())
 
 
-def judge(folder: Path, server: str, client: str, *options: str, fixed: str = "") -> str:
-    """Run a test in a folder, and return what it says about linearizability."""
+def judge(directory: Path, server: str, client: str, *options: str, fixed: str = "") -> str:
+    """Run a test in a directory, and return what it says about linearizability."""
     load = ("--time-limit", "12", "--rate", "60", "--concurrency", "5", "--json", "--store", "runs")
     words = ["run", "--server", f"{server} {{node}} {{port}} {{peers}} {{data}}", "--client", client, *options, *load]
     environment = {**os.environ, "SPLITBRAIN_SEED": "1", "FIXED": fixed}
     command = [*SPLITBRAIN, *words]
-    done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=300)
+    done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, timeout=300)
     assert done.stdout, done.stderr[-2000:]
     answers = {verdict["checker"]: verdict["answer"] for verdict in json.loads(done.stdout)["verdicts"]}
     return str(answers["linearizability"])

@@ -26,9 +26,9 @@ REQUESTS = {"http_read": "GET /{key}", "http_write": 'PUT /{key} {"value": {valu
 class Canaries:
     """Generates secrets, and looks for them afterwards by a part that no encoding but Base64 changes."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.variables = {**os.environ, "XDG_STATE_HOME": str(folder / "state")}
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.variables = {**os.environ, "XDG_STATE_HOME": str(directory / "state")}
         self._marks: dict[str, str] = {}
 
     def literal(self, way: str) -> str:
@@ -40,14 +40,16 @@ class Canaries:
         return f"${{{name}}}"
 
     def run(self, plan: dict, *options: str) -> str:
-        (self.folder / "plan.json").write_text(json.dumps(SHORT | plan))
+        (self.directory / "plan.json").write_text(json.dumps(SHORT | plan))
         command = [sys.executable, "-m", "splitbrain", "run", "plan.json", "--store", "store", *options]
-        done = subprocess.run(command, cwd=self.folder, env=self.variables, capture_output=True, text=True, timeout=300)
+        done = subprocess.run(
+            command, cwd=self.directory, env=self.variables, capture_output=True, text=True, timeout=300
+        )
         return done.stdout + done.stderr
 
     def assert_absent(self, output: str, echoed: str) -> None:
         assert [way for way, mark in self._marks.items() if mark not in echoed] == [], output
-        files = [path for name in ("store", "state") for path in (self.folder / name).rglob("*") if path.is_file()]
+        files = [path for name in ("store", "state") for path in (self.directory / name).rglob("*") if path.is_file()]
         texts = {str(path): read_content(path).decode(errors="replace") for path in files}
         assert any("echo ***" in text for text in texts.values()), output
         for place, text in {"output": re.sub(r"\s", "", output), **texts}.items():

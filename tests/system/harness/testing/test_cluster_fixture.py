@@ -34,10 +34,10 @@ def test_no_result(cluster):
 """
 
 
-def run_pytest(folder, store, *words):
+def run_pytest(directory, store, *words):
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--tb=short", *words]
     environment = {**os.environ, "SPLITBRAIN_STORE": str(store)}
-    return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=300)
+    return subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, timeout=300)
 
 
 def test_the_example_finds_the_bug_and_passes_without_it(tmp_path):

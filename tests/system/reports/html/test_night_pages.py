@@ -15,17 +15,17 @@ PLAN = 'nodes = 3\ntime_limit_s = 3\nquiet_s = 1\nseed = 1\nnemesis = ["power"]\
 
 @pytest.fixture(scope="module")
 def store(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("nights")
-    (folder / "plan.toml").write_text(PLAN)
+    directory = tmp_path_factory.mktemp("nights")
+    (directory / "plan.toml").write_text(PLAN)
 
     def run(*words: str) -> int:  # in a process of its own, since the browser's driver has this thread's event loop
         return subprocess.run(
-            [Path(sys.executable).with_name("splitbrain"), *words], cwd=folder, timeout=300
+            [Path(sys.executable).with_name("splitbrain"), *words], cwd=directory, timeout=300
         ).returncode
 
     assert run("nightly", "plan.toml", "-j", "1") == 0
     assert run("nightly", "plan.toml", "-j", "1", "--bug", "ack-before-fsync") == 1
-    return folder / "store"
+    return directory / "store"
 
 
 def test_links_lead_from_the_index_to_the_logs_and_messages_of_what_is_new(watched, store: Path) -> None:

@@ -1,4 +1,4 @@
-"""Run folders and workloads of Jepsen and Maelstrom, judged by `splitbrain check`."""
+"""Run directories and workloads of Jepsen and Maelstrom, judged by `splitbrain check`."""
 
 import json
 
@@ -40,7 +40,7 @@ FORMS = {"history.edn": as_edn, "history.txt": as_table, "jepsen.log": as_log}
 
 @pytest.fixture
 def check(tmp_path, capsys):
-    """Write a run folder and judge it. Returns the exit code, and the result or the error."""
+    """Write a run directory and judge it. Returns the exit code, and the result or the error."""
 
     def run(files, *options):
         for name, text in files.items():
@@ -119,11 +119,11 @@ STALE = as_edn([*operation(0, "txn", "[[:w 4 1]]"), *operation(1, "txn", "[[:r 4
         ("", 1),
     ],
 )
-def test_a_folder_is_judged_by_the_level_that_its_log_asks_for(log, code, check):
+def test_a_directory_is_judged_by_the_level_that_its_log_asks_for(log, code, check):
     assert check({"history.edn": STALE, "jepsen.log": log})[0] == code
 
 
-def test_an_option_wins_over_the_folder_and_both_verdicts_are_shown(check):
+def test_an_option_wins_over_the_directory_and_both_verdicts_are_shown(check):
     files = {"history.edn": STALE, "jepsen.log": ":consistency-models [:serializable]", "results.edn": "{:valid? true}"}
     code, result = check(files, "--check", "strict-serializable")
     assert code == 1
@@ -140,7 +140,7 @@ def test_an_option_wins_over_the_folder_and_both_verdicts_are_shown(check):
         ("{:perf\n {:valid? true},\n :error #<not edn)>,\n :valid? :unknown}", "says unknown;"),
     ],
 )
-def test_the_verdict_of_a_folder_is_the_outermost_one(results, note, check):
+def test_the_verdict_of_a_directory_is_the_outermost_one(results, note, check):
     _, result = check({"history.edn": STALE, "results.edn": results})
     assert note in result["notes"][0]
 
@@ -276,12 +276,12 @@ UNORDERED = as_edn(
     ],
     ids=range(9),
 )
-def test_the_settings_of_a_folder_are_applied(history, log, results, code, check):
+def test_the_settings_of_a_directory_are_applied(history, log, results, code, check):
     assert check({"history.edn": history, "jepsen.log": log, "results.edn": results})[0] == code
 
 
 @pytest.mark.parametrize("ending", ["jsonl", "edn"])
-def test_a_converted_folder_keeps_its_level(ending, tmp_path, check):
+def test_a_converted_directory_keeps_its_level(ending, tmp_path, check):
     target = tmp_path / f"converted.{ending}"
     assert check({"history.edn": SKEWED, "jepsen.log": ":consistency-models [:snapshot-isolation]"})[0] == 0
     assert main(["check", str(tmp_path), "--convert-to", str(target)]) == 0
@@ -309,7 +309,7 @@ def test_what_would_be_ignored_is_applied_or_refused(history, options, code, che
     assert check({"history.edn": history}, *options.split())[0] == code
 
 
-def test_the_history_file_of_a_folder_is_judged_as_the_folder_is(tmp_path, check):
+def test_the_history_file_of_a_directory_is_judged_as_the_directory_is(tmp_path, check):
     assert check({"history.edn": SKEWED, "jepsen.log": ":consistency-models [:snapshot-isolation]"})[0] == 0
     assert main(["check", str(tmp_path / "history.edn"), "--json"]) == 0
 

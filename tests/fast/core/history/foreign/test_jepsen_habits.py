@@ -33,7 +33,7 @@ def as_table(events, prefix=""):
 
 @pytest.fixture
 def check(tmp_path, capsys):
-    """Write files and judge their folder. Returns the exit code, and the output with single blanks."""
+    """Write files and judge their directory. Returns the exit code, and the output with single blanks."""
 
     def run(files, *options):
         for name, text in files.items():
@@ -63,7 +63,7 @@ KNOSSOS = "{:configs ({:model #knossos.model.CASRegister{:value %s}}),\n :valid?
 @pytest.mark.parametrize(
     "files", [{"results.edn": "{:valid? true}"}, {"jepsen.log": ":model #knossos.model.CASRegister{:value 0}"}]
 )
-def test_a_register_starts_at_zero_if_its_folder_supports_that(beginning, files, check):
+def test_a_register_starts_at_zero_if_its_directory_supports_that(beginning, files, check):
     code, text = check({"history.edn": as_edn(f"{beginning}; {FINE}"), **files})
     assert code == 0
     assert ("taken to start at 0" if "jepsen.log" in files else "taken as unknown") in text
@@ -217,7 +217,7 @@ def test_values_and_errors_may_go_on_for_several_lines(prefix, tmp_path):
     assert history.lines == [1, 3, 5, 7]
 
 
-def test_a_folder_of_runs_names_its_newest_and_follows_latest(check, tmp_path):
+def test_a_directory_of_runs_names_its_newest_and_follows_latest(check, tmp_path):
     code, text = check({"kv/2024/history.edn": as_edn(STALE), "kv/2025/history.edn": as_edn(FINE)})
     assert code == 254
     assert f"such as {tmp_path}/kv/2025" in text

@@ -31,10 +31,10 @@ def contexts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.delenv(name, raising=False)
     (tmp_path / "config.json").write_text('{"currentContext": "colima"}')
     for name, host in HOSTS.items():
-        folder = tmp_path / "contexts" / "meta" / hashlib.sha256(name.encode()).hexdigest()
-        folder.mkdir(parents=True)
+        directory = tmp_path / "contexts" / "meta" / hashlib.sha256(name.encode()).hexdigest()
+        directory.mkdir(parents=True)
         endpoints = {"docker": {"Host": host, "SkipTLSVerify": False}}
-        (folder / "meta.json").write_text(json.dumps({"Name": name, "Metadata": {}, "Endpoints": endpoints}))
+        (directory / "meta.json").write_text(json.dumps({"Name": name, "Metadata": {}, "Endpoints": endpoints}))
 
 
 @pytest.mark.parametrize(
@@ -92,16 +92,16 @@ def test_a_missing_or_damaged_context_is_one_sentence(monkeypatch: pytest.Monkey
 def test_the_engines_authority_wins_over_the_bundle_of_requests(
     by_context: bool, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    folder = tmp_path / "contexts" / "tls" / hashlib.sha256(b"tcp").hexdigest() / "docker"
-    folder.mkdir(parents=True)
+    directory = tmp_path / "contexts" / "tls" / hashlib.sha256(b"tcp").hexdigest() / "docker"
+    directory.mkdir(parents=True)
     for name in ("ca", "cert", "key"):
-        (folder / f"{name}.pem").touch()
+        (directory / f"{name}.pem").touch()
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", "/another/bundle.pem")
     if by_context:
         monkeypatch.setenv("DOCKER_CONTEXT", "tcp")
     else:
         monkeypatch.setenv("DOCKER_HOST", HOSTS["tcp"])
-        monkeypatch.setenv("DOCKER_CERT_PATH", str(folder))
+        monkeypatch.setenv("DOCKER_CERT_PATH", str(directory))
         monkeypatch.setenv("DOCKER_TLS_VERIFY", "1")
 
     def send(*_: object, verify: str, **_options: object) -> None:
@@ -110,7 +110,7 @@ def test_the_engines_authority_wins_over_the_bundle_of_requests(
     monkeypatch.setattr(HTTPAdapter, "send", send)
     with docker.APIClient(**find_engine(), version="1.41") as client, pytest.raises(requests.ConnectionError) as raised:
         client.ping()
-    assert str(raised.value) == f"verified by {folder / 'ca.pem'}"
+    assert str(raised.value) == f"verified by {directory / 'ca.pem'}"
 
 
 def test_a_dead_engine_is_waited_for_once(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -285,7 +285,7 @@ def test_a_build_that_fails_shows_its_last_lines_and_no_others() -> None:
 
 
 def test_every_file_of_the_node_image_is_there_and_sent() -> None:
-    present_files = {path.name for path in node_image.FOLDER.iterdir() if path.is_file()} - {"__init__.py"}
+    present_files = {path.name for path in node_image.DIRECTORY.iterdir() if path.is_file()} - {"__init__.py"}
     assert present_files == set(node_image.FILES)
 
 
@@ -344,7 +344,7 @@ def pack_tar(*members: tuple[str, bytes | None]) -> io.BytesIO:
     return buffer
 
 
-def test_logs_stay_in_their_folder_whatever_a_node_names_them(tmp_path: Path) -> None:
+def test_logs_stay_in_their_directory_whatever_a_node_names_them(tmp_path: Path) -> None:
     inside = tmp_path / "nodes" / "n1"
     inside.mkdir(parents=True)
     archive = pack_tar(("splitbrain/server.log", b"a\n"), ("../../escaped", b"b\n"), ("x/..", b"c"), ("link", None))
@@ -366,8 +366,8 @@ class FakeNodeWithLog:
     host = "10.0.0.1"
     ports = {"client": 7000}
 
-    def write_logs(self, folder: Path) -> None:
-        (folder / "server.log").write_text("fine\n")
+    def write_logs(self, directory: Path) -> None:
+        (directory / "server.log").write_text("fine\n")
 
 
 def test_a_node_without_logs_is_named_in_a_file(tmp_path: Path) -> None:

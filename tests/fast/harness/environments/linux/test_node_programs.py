@@ -290,7 +290,7 @@ def test_ssh_packets_are_told_from_others() -> None:
 
 @pytest.fixture
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A machine in a folder: one process, in the container abc, under both versions of control groups."""
+    """A machine in a directory: one process, in the container abc, under both versions of control groups."""
     (tmp_path / "7").mkdir()
     (tmp_path / "7" / "cgroup").write_text("4:memory:/docker/abc\n1:name=systemd:/docker/abc\n0::/docker/abc\n")
     for name in ("memory", "systemd", "unified"):

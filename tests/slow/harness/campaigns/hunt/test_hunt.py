@@ -223,7 +223,7 @@ def test_crashes_begin_with_the_rarest_call_and_use_the_settings_under_which_it_
     assert triggers["snapshot"] > triggers["log"] > 0
 
 
-def test_only_a_server_with_a_data_folder_loses_all_its_nodes():
+def test_only_a_server_with_a_data_directory_loses_all_its_nodes():
     def find_targets(server, nemesis):
         hunt = Hunt(own_server_fields(server, nemesis=nemesis), HuntOptions(rounds=12))
         plans = [case.plan for case in draw_rounds(hunt, lambda case: valid_result(case, file_operations=FILES))]

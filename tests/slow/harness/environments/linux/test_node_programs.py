@@ -21,8 +21,8 @@ from splitbrain.harness.environments.linux.host import run_on_host
 from splitbrain.harness.environments.linux.node_image import connect, disk_tool
 
 
-def probe_disk(folder: Path, wait_ms: int) -> str:
-    words = [sys.executable, disk_tool.__file__, "probe", str(folder), str(wait_ms)]
+def probe_disk(directory: Path, wait_ms: int) -> str:
+    words = [sys.executable, disk_tool.__file__, "probe", str(directory), str(wait_ms)]
     done = subprocess.run(words, capture_output=True, text=True, timeout=300, check=True)
     return str(json.loads(done.stdout)["answer"])
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.environments.linux.node_image import FOLDER
+from splitbrain.harness.environments.linux.node_image import DIRECTORY
 
 PROGRAM = """
 #define main main_of_traced
@@ -28,7 +28,7 @@ int main(int count, char **arguments) {
 def opener(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A program that opens a file under the filter. Its arguments are the path and the flags."""
     program = tmp_path_factory.mktemp("traced") / "opener"
-    subprocess.run(["gcc", "-I", FOLDER, "-x", "c", "-o", program, "-"], input=PROGRAM, text=True, check=True)
+    subprocess.run(["gcc", "-I", DIRECTORY, "-x", "c", "-o", program, "-"], input=PROGRAM, text=True, check=True)
     return program
 
 

@@ -15,7 +15,7 @@ from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main
-from splitbrain.harness.runs.execute import scratch_folder
+from splitbrain.harness.runs.execute import scratch_directory
 from splitbrain.history.files import digest_of, read_content
 from tests.support import gossip
 from tests.support.campaigns import Listed
@@ -100,7 +100,7 @@ def run_in_workers(jobs, hash_seed, seeds):
     campaign.is_in_order = True
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTHONHASHSEED", str(hash_seed))
-        with open_workers(jobs, None, plans) as workers, scratch_folder() as store:
+        with open_workers(jobs, None, plans) as workers, scratch_directory() as store:
             run_campaign(campaign, workers, store)
             digests = [read_digests(result.run) for _, result in campaign.results]
         with ProcessPoolExecutor(jobs, mp_context=get_context("spawn")) as pool:

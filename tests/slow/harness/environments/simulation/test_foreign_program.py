@@ -13,13 +13,13 @@ from splitbrain.harness.environments.simulation.world import World
 from splitbrain.interfaces.protocols import LinkShape
 from tests.support import ROOT, idle_time
 
-FOLDER = ROOT / "examples" / "foreign"
+DIRECTORY = ROOT / "examples" / "foreign"
 
 
 @pytest.fixture
 def foreign(monkeypatch):
     """The three programs as modules."""
-    monkeypatch.syspath_prepend(str(FOLDER))
+    monkeypatch.syspath_prepend(str(DIRECTORY))
     import in_simulation
     import resp_client
     import resp_server
@@ -113,7 +113,7 @@ def test_replies_are_the_same_over_a_slow_and_lossy_link(foreign):
 def test_the_example_prints_the_same_in_every_process(foreign):
     in_simulation, _, _ = foreign
     lines, digest = in_simulation.run(4)
-    words = [sys.executable, "-W", "error", str(FOLDER / "in_simulation.py"), "4"]
+    words = [sys.executable, "-W", "error", str(DIRECTORY / "in_simulation.py"), "4"]
     done = subprocess.run(words, capture_output=True, text=True, timeout=300, check=True)
     assert done.stdout.splitlines() == [*lines, f"digest {digest}"]
     assert done.stderr == ""

@@ -44,8 +44,8 @@ RUN_S: Final = 150
 class Runs:
     """Starts the selected runs a few tests ahead of the one that needs them."""
 
-    def __init__(self, folder: Path, kinds: list[str], threads: ThreadPoolExecutor) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, kinds: list[str], threads: ThreadPoolExecutor) -> None:
+        self._directory = directory
         self._kinds = kinds
         self._threads = threads
         self._begun: dict[str, Future[subprocess.CompletedProcess[str]]] = {}
@@ -56,10 +56,18 @@ class Runs:
         for ahead in self._kinds[index : index + AT_ONCE]:
             if ahead not in self._begun:
                 self._begun[ahead] = self._threads.submit(self._run, ahead)
-        return self._folder / kind, self._begun[kind].result(timeout=RUN_S * 2)
+        return self._directory / kind, self._begun[kind].result(timeout=RUN_S * 2)
 
     def _run(self, kind: str) -> subprocess.CompletedProcess[str]:
-        words = [*SHORT, "--nemesis", kind, "--target", TARGETS.get(kind, "one"), "--store", str(self._folder / kind)]
+        words = [
+            *SHORT,
+            "--nemesis",
+            kind,
+            "--target",
+            TARGETS.get(kind, "one"),
+            "--store",
+            str(self._directory / kind),
+        ]
         return subprocess.run([*SPLITBRAIN, "run", "--json", *words], capture_output=True, text=True, timeout=RUN_S)
 
 

@@ -94,7 +94,7 @@ def publish(tmp_path: Path) -> Iterator[Publish]:
 
 
 class Scripted(System):
-    """Its server is a shell script, which counts its starts in the folder where the image has a volume."""
+    """Its server is a shell script, which counts its starts in the directory where the image has a volume."""
 
     name = "scripted"
     version = "1"

@@ -152,9 +152,9 @@ def test_nothing_is_left_when_a_run_is_over(tmp_path: Path) -> None:
     run_id = f"test-over-{os.getpid()}"
     for up in running_cluster(LocalEnvironment(), run_id):
         assert run_id in _namespaces()
-        folder = up.cluster.by_name["n1"].logs["server"].parent
+        directory = up.cluster.by_name["n1"].logs["server"].parent
     assert run_id not in _namespaces()
-    assert not folder.exists()
+    assert not directory.exists()
     assert list((tmp_path / "splitbrain").iterdir()) == []
 
 

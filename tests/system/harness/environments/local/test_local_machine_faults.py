@@ -180,7 +180,7 @@ def test_a_disk_comes_back_although_another_mount_namespace_holds_it() -> None:
     with ledger.Ledger("test-held") as run:
         volume = plan_volumes(run, ["n1"])["n1"]
         volume.make()
-        file = volume.folder / DATA / "file"
+        file = volume.directory / DATA / "file"
         file.write_text("synced")
         subprocess.run(["sync", "--file-system", file], check=True)
         holder = ["unshare", "--mount", "sh", "-c", "echo; read _"]

@@ -30,12 +30,12 @@ WATCHER = """
 import random, runpy, sys
 from pathlib import Path
 module = runpy.run_path(sys.argv[1])
-module["Folders"].undo.__globals__.update(AGE_S_MAX=3600, OLDEST_SHARE=1)
+module["Directories"].undo.__globals__.update(AGE_S_MAX=3600, OLDEST_SHARE=1)
 watcher = module["Watcher"](Path(sys.argv[2]))
-watcher.folders.look()
+watcher.directories.look()
 print(flush=True)
 watcher.watch()
-watcher.folders.undo(random.Random(0))
+watcher.directories.undo(random.Random(0))
 """
 SERVER = """
 import os, sys, time
@@ -88,16 +88,16 @@ def read_tree(top: Path) -> dict[str, str]:
 
 def undo_all(volume: Volume, change: Callable[[], None]) -> dict[str, str]:
     """Let a watcher see a change, however long that takes, and undo all that it may. Returns the files."""
-    command = [sys.executable, "-I", "-S", "-c", WATCHER, unsynced_names.__file__, volume.folder / DATA]
+    command = [sys.executable, "-I", "-S", "-c", WATCHER, unsynced_names.__file__, volume.directory / DATA]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as watcher:
         watcher.stdout.readline()
         change()
     assert watcher.returncode == 0
-    return read_tree(volume.folder / DATA)
+    return read_tree(volume.directory / DATA)
 
 
 def test_a_power_failure_says_which_names_it_has_undone(volume: Volume) -> None:
-    data = volume.folder / DATA
+    data = volume.directory / DATA
     volume.watch_names()
     for seed in range(20):
         for number in range(10 * (seed + 1)):  # the watcher may be slow to start
@@ -107,14 +107,14 @@ def test_a_power_failure_says_which_names_it_has_undone(volume: Volume) -> None:
         loss = volume.lose_power_tearing(seed)
         assert loss.blind_spot == ""
         if gone := before.keys() - read_tree(data).keys():
-            assert loss.damage[0].startswith(f"the data folder was not synced: {min(gone)}")
+            assert loss.damage[0].startswith(f"the data directory was not synced: {min(gone)}")
             return
         assert loss.damage == []
     pytest.fail("no name was lost")
 
 
 def test_a_name_that_is_not_utf_8_is_escaped(volume: Volume) -> None:
-    path = volume.folder / DATA / os.fsdecode(b"log-\xff")
+    path = volume.directory / DATA / os.fsdecode(b"log-\xff")
     for seed in range(20):
         save(path, "synced")
         sync(path.parent)
@@ -127,27 +127,27 @@ def test_a_name_that_is_not_utf_8_is_escaped(volume: Volume) -> None:
 
 
 def make_tree(data: Path) -> None:
-    for folder in ("a", "a/tree.tmp", "b"):
-        (data / folder).mkdir()
+    for directory in ("a", "a/tree.tmp", "b"):
+        (data / directory).mkdir()
     for name in ("a/replaced", "a/removed", "a/renamed", "a/tree.tmp/file", "b/other"):
         save(data / name, f"old {name}")
     (data / "a/link").symlink_to("../b/other")
 
 
-def change_tree(folder: Path) -> None:
-    save(folder / "new", "new")
-    (folder / "new").replace(folder / "replaced")
-    save(folder / "created", "new")
-    (folder / "removed").unlink()
-    (folder / "link").unlink()
-    (folder / "renamed").rename(folder / "other name")
-    (folder / "tree.tmp").rename(folder / "tree")
-    (folder / "subfolder").mkdir()
-    save(folder / "subfolder/file", "new")
+def change_tree(directory: Path) -> None:
+    save(directory / "new", "new")
+    (directory / "new").replace(directory / "replaced")
+    save(directory / "created", "new")
+    (directory / "removed").unlink()
+    (directory / "link").unlink()
+    (directory / "renamed").rename(directory / "other name")
+    (directory / "tree.tmp").rename(directory / "tree")
+    (directory / "subdirectory").mkdir()
+    save(directory / "subdirectory/file", "new")
 
 
-def test_names_go_back_if_only_files_and_other_folders_were_synced(volume: Volume) -> None:
-    data = volume.folder / DATA
+def test_names_go_back_if_only_files_and_other_directories_were_synced(volume: Volume) -> None:
+    data = volume.directory / DATA
     make_tree(data)
     before = read_tree(data)
 
@@ -159,8 +159,8 @@ def test_names_go_back_if_only_files_and_other_folders_were_synced(volume: Volum
 
 
 @pytest.mark.parametrize("options", [[], ["--data"], ["--file-system"]])
-def test_names_stay_after_any_sync_of_their_folder(volume: Volume, options: list[str]) -> None:
-    data = volume.folder / DATA
+def test_names_stay_after_any_sync_of_their_directory(volume: Volume, options: list[str]) -> None:
+    data = volume.directory / DATA
     make_tree(data)
     (data / "b/way").symlink_to("../a")
     after = {}
@@ -175,8 +175,8 @@ def test_names_stay_after_any_sync_of_their_folder(volume: Volume, options: list
 
 
 @pytest.mark.parametrize("synced", ["a", "b"])
-def test_a_file_that_moved_between_folders_is_neither_lost_nor_doubled(volume: Volume, synced: str) -> None:
-    data = volume.folder / DATA
+def test_a_file_that_moved_between_directories_is_neither_lost_nor_doubled(volume: Volume, synced: str) -> None:
+    data = volume.directory / DATA
     make_tree(data)
 
     def change() -> None:
@@ -188,10 +188,10 @@ def test_a_file_that_moved_between_folders_is_neither_lost_nor_doubled(volume: V
 
 
 @pytest.mark.parametrize(("synced", "is_kept"), [("", False), ("a", True), ("b", True)])
-def test_a_new_file_that_was_moved_is_lost_only_if_neither_folder_was_synced(
+def test_a_new_file_that_was_moved_is_lost_only_if_neither_directory_was_synced(
     volume: Volume, synced: str, is_kept: bool
 ) -> None:
-    data = volume.folder / DATA
+    data = volume.directory / DATA
     make_tree(data)
 
     def change() -> None:
@@ -205,7 +205,7 @@ def test_a_new_file_that_was_moved_is_lost_only_if_neither_folder_was_synced(
 
 def test_a_power_failure_tears_only_what_was_not_synced(volume: Volume, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(torn_writes, "TORN_SHARE", 1.0)
-    data = volume.folder / DATA
+    data = volume.directory / DATA
     page = mmap.mmap(-1, 4096)
     page.write(b"n" * 4096)
     for name in ("appended", "dsync", "direct", "mapped"):

@@ -46,7 +46,7 @@ listener.serve_forever()
 
 
 class Habitual(CountingSystem):
-    """Tells its pid, and writes it into its data folder."""
+    """Tells its pid, and writes it into its data directory."""
 
     def start(self, node, cluster, options):
         arguments = [options["habit"], node.host, str(node.ports["client"]), node.data]

@@ -51,11 +51,11 @@ at_s = 0.5
 
 
 class HandMadeCluster:
-    """Three servers, and the folder that has their process ids."""
+    """Three servers, and the directory that has their process ids."""
 
-    def __init__(self, folder: Path, stack: ExitStack) -> None:
-        self.folder = folder
-        self.variables = {**os.environ, "XDG_STATE_HOME": str(folder / "state")}
+    def __init__(self, directory: Path, stack: ExitStack) -> None:
+        self.directory = directory
+        self.variables = {**os.environ, "XDG_STATE_HOME": str(directory / "state")}
         client_ports = {node: reserve_port(stack) for node in NODES}
         peer_urls = {node: f"http://127.0.0.1:{reserve_port(stack)}" for node in NODES}
         self.addresses = ",".join(f"127.0.0.1:{port}" for port in client_ports.values())
@@ -67,16 +67,16 @@ class HandMadeCluster:
                 *("--listen-peer-urls", peer_urls[node], "--initial-advertise-peer-urls", peer_urls[node]),
                 *("--initial-cluster", ",".join(f"{name}={peer}" for name, peer in peer_urls.items())),
             ]
-            server = stack.enter_context(subprocess.Popen(command, cwd=folder, stderr=subprocess.DEVNULL))
+            server = stack.enter_context(subprocess.Popen(command, cwd=directory, stderr=subprocess.DEVNULL))
             stack.callback(server.kill)
-            (folder / f"{node}.pid").write_text(str(server.pid))
+            (directory / f"{node}.pid").write_text(str(server.pid))
             self.pids.append(server.pid)
 
     def start_run(self, faults: str, time_limit_s: int) -> subprocess.Popen[str]:
-        (self.folder / "plan.toml").write_text(EXAMPLE.read_text() + faults)
+        (self.directory / "plan.toml").write_text(EXAMPLE.read_text() + faults)
         command = [*SPLITBRAIN, "run", "plan.toml", "--json", "--store", "store", "--time-limit", str(time_limit_s)]
         command += ["--addresses", self.addresses, *PATIENT]
-        return subprocess.Popen(command, cwd=self.folder, env=self.variables, stdout=subprocess.PIPE, text=True)
+        return subprocess.Popen(command, cwd=self.directory, env=self.variables, stdout=subprocess.PIPE, text=True)
 
     def is_suspended(self) -> bool:
         return any("(stopped)" in Path(f"/proc/{pid}/status").read_text() for pid in self.pids)

@@ -143,7 +143,7 @@ def test_a_machine_in_use_is_refused_and_can_be_cleaned(machines: Machines) -> N
     assert len(clean_machines(list_machines(options), build_ssh_settings(options))) == len(NODES)
 
 
-def test_a_folder_of_somebody_else_is_left_alone(machines: Machines) -> None:
+def test_a_directory_of_somebody_else_is_left_alone(machines: Machines) -> None:
     machines.shell("n1", "mkdir", "/opt/splitbrain")
     try:
         with pytest.raises(InfrastructureError, match="that is none of ours"):

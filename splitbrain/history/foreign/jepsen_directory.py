@@ -1,4 +1,4 @@
-"""What a run folder of Jepsen or Maelstrom says besides its history.
+"""What a run directory of Jepsen or Maelstrom says besides its history.
 
     jepsen.log      begins with the command line and the options of the test: the workload, and the isolation level
     results.edn     the verdict, and figures whose names show which checker gave it
@@ -48,16 +48,16 @@ _VERDICTS: Final = {"true": "valid", "false": "invalid"}
 
 
 @dataclass(frozen=True)
-class Folder:
+class Directory:
     """The settings and the verdict of a run.
 
     Attributes:
         levels: The isolation levels that its owner asked for.
         models: The models that fit its workload or its checker.
-        verdict: "valid", "invalid" or "unknown"; "" if the folder has none.
+        verdict: "valid", "invalid" or "unknown"; "" if the directory has none.
         failed_parts: The names of the checkers in `results.edn` whose answer is not "valid".
         reads_uncommitted: Whether the consumers of Kafka were configured to read uncommitted messages.
-        initial: The value at which registers start, None if they start empty; UNSET if the folder does not show it.
+        initial: The value at which registers start, None if they start empty; UNSET if the directory does not show it.
         shows_registers: Whether `results.edn` has the state of a register.
     """
 
@@ -87,8 +87,8 @@ class Folder:
         return sorted(strongest)
 
 
-def read_folder(path: Path) -> Folder:
-    """Read the log and the results of a run folder."""
+def read_directory(path: Path) -> Directory:
+    """Read the log and the results of a run directory."""
     options = _read_start(path / LOG, _OPTIONS_BYTES)
     results = _read_start(path / RESULTS, _READ_BYTES)
     models = [_WORKLOADS[name] for name in _find_option(options, "workload") if name in _WORKLOADS]
@@ -98,7 +98,7 @@ def read_folder(path: Path) -> Folder:
         if re.search(pattern, results):
             models += fitting
     verdict, failed_parts = _find_verdict(results)
-    return Folder(
+    return Directory(
         levels=_find_levels(options),
         models=tuple(models),
         verdict=verdict,
@@ -163,7 +163,7 @@ def _find_option(log: str, name: str) -> tuple[str, ...]:
 
 
 def _find_initial(log: str, results: str) -> Any:
-    """Find `Folder.initial`. The log ends with the results, so only its beginning counts."""
+    """Find `Directory.initial`. The log ends with the results, so only its beginning counts."""
     before_operations, _, _ = log.partition(":invoke")
     printed = _REGISTER.search(before_operations)
     if printed:
