@@ -65,7 +65,7 @@ def find_forcing_readers(anomaly: Anomaly | None) -> dict[tuple[int, int], int]:
 
 
 def _list_edges(anomaly: Anomaly | None) -> list[Any]:
-    """Return a certificate's edges. Other guarantees, and plug-ins, may keep something else under the same name."""
+    """Return a certificate's edges. Other guarantees, and plugins, may keep something else under the same name."""
     if anomaly is None:
         return []
     return [edge for edge in anomaly.certificate.get("edges", ()) if isinstance(edge, list | tuple)]

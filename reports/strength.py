@@ -54,7 +54,7 @@ def list_blind_spots(result: Result) -> list[str]:
 
 
 def _list_absent_faults(result: Result) -> list[str]:
-    """Name the FAMILIES that never happened, and any other kind of fault that the plan allowed but that never came."""
+    """Name the FAMILIES that never happened, and any other fault type that the plan allowed but that never came."""
     injected = {fault.kind: fault.facts for fault in result.faults}
     families = [name for name, includes in FAMILIES.items() if not any(map(includes, injected.values()))]
     others = []

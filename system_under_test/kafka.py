@@ -58,7 +58,7 @@ SETTINGS = {
     "auto.create.topics.enable": "false",  # the topic must get the settings of `create_topics`
     "auto.leader.rebalance.enable": "false",  # only faults move a leader
     "log.retention.ms": -1,  # keep every message, even when a clock jumps ahead
-    # Notice failures within seconds, so that short faults cause fail-overs.
+    # Notice failures within seconds, so that short faults cause failovers.
     "broker.heartbeat.interval.ms": 500,
     "broker.session.timeout.ms": 3000,
     "replica.lag.time.max.ms": 3000,
@@ -230,7 +230,7 @@ class Kafka(sb.System):
     defaults = {
         "workload": "kafka",
         "rate": 50.0,
-        # A fail-over and a restart each take seconds, so the usual faults would keep the cluster down.
+        # A failover and a restart each take seconds, so the usual faults would keep the cluster down.
         "target": "leader",
         "interval_s": 8.0,
         "duration_s": 6.0,

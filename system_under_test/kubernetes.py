@@ -219,7 +219,7 @@ class Kubernetes(sb.KeyValue):
     uses_libc_clock = False
 
     ports = {"client": 6443, "etcd": 2379, "peer": 2380}
-    # An API server needs about four seconds of processor time to start.
+    # An API server needs about four seconds of CPU time to start.
     lifecycle = sb.Lifecycle(
         start_s=300,
         elect_s=5,

@@ -1,6 +1,6 @@
 """MySQL (https://mysql.com) and MariaDB (https://mariadb.org): one primary, and semi-synchronous replicas.
 
-    splitbrain run mariadb --workload set --fall-back 1s --nemesis mariadb-fail-over
+    splitbrain run mariadb --workload set --fall-back 1s --nemesis mariadb-failover
 
 A commit waits until one replica has received it. If none answers in time, the primary falls back to asynchronous
 replication, and tells no client. Neither product knows which node is the primary. So a promoted node gets a row in its
@@ -39,8 +39,8 @@ STATUS = "SELECT @@read_only AS read_only, @@version AS version, MAX(term) AS te
 REPLICA_LAGS = "a replica answers from what it has applied so far"
 
 
-def list_promises(fail_over: str) -> sb.PromiseTable:
-    """Build the promise table of the product whose fail-over fault has this name."""
+def list_promises(failover: str) -> sb.PromiseTable:
+    """Build the promise table of the product whose failover fault has this name."""
     return sb.PromiseTable(
         {  # the safest value of each option comes first
             "fall_back": FALL_BACK.choices,
@@ -52,17 +52,17 @@ def list_promises(fail_over: str) -> sb.PromiseTable:
         family.MIXED_SNAPSHOTS,
         sb.Break(
             guarantees="durability linearizability transactions",
-            reason="a primary that hears from no replica acknowledges alone, and these commits are lost in a fail-over",
-            faults=fail_over,
+            reason="a primary that hears from no replica acknowledges alone, and these commits are lost in a failover",
+            faults=failover,
             fall_back=["10s", "1s"],
         ),
         sb.Break(
             guarantees="linearizability transactions read-your-writes monotonic-reads",
             reason="the old primary answers until it is stopped",
-            faults=fail_over,
+            faults=failover,
         ),
         isolation=family.ISOLATION_LEVELS,
-        faults=[fail_over],
+        faults=[failover],
         workloads=("register", "session", "txn"),
     )
 
@@ -74,8 +74,8 @@ def count_commits(position: str) -> int:
     return sum(int(count) for count in counts)
 
 
-async def run_fail_over_step(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
-    """Run one step of a fail-over on a node, and return its rows."""
+async def run_failover_step(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
+    """Run one step of a failover on a node, and return its rows."""
     # One second more, so that a statement that waits for `OPERATOR_S` itself can still answer.
     return await asyncio.to_thread(ask, node, *statements, timeout_s=OPERATOR_S + 1)
 
@@ -132,7 +132,7 @@ class SemiSynchronous(family.MysqlClients):
             "log_bin": "binlog",
             "relay_log": "relay",
             "sync_binlog": 1,  # sync the log at every commit
-            # "loose": MySQL has not loaded the plug-in yet when it creates the data directory.
+            # "loose": MySQL has not loaded the plugin yet when it creates the data directory.
             f"loose_{self.semi_sync}_timeout": FALL_BACK_MS[options["fall_back"]],
             f"loose_{self.semi_sync}_wait_point": "AFTER_SYNC",  # nobody sees a commit while it waits
             **self.settings,
@@ -154,7 +154,7 @@ class SemiSynchronous(family.MysqlClients):
             version=family.drop_version_suffix(server["version"]),
         )
 
-    async def fail_over(self, cluster: sb.Members, node: sb.Node) -> str:
+    async def failover(self, cluster: sb.Members, node: sb.Node) -> str:
         """Fail over as an operator would: promote the most advanced replica, and point the others at it."""
         replicas = [other for other in cluster.nodes if other is not node]
         commits = await asyncio.gather(*(self._drain(replica) for replica in replicas))
@@ -163,17 +163,17 @@ class SemiSynchronous(family.MysqlClients):
 
         stop_following = ["STOP REPLICA", "RESET REPLICA ALL"]
         promote = [UNREPLICATED, self._record_promotion(), *self._assume_role(cluster)]
-        await run_fail_over_step(successor, *stop_following, *promote)
+        await run_failover_step(successor, *stop_following, *promote)
         for replica in replicas:
             if replica is not successor:
-                await run_fail_over_step(replica, "STOP REPLICA", *self._follow(successor))
+                await run_failover_step(replica, "STOP REPLICA", *self._follow(successor))
         return f"{successor.name} was promoted with {most_commits} commits"
 
     async def rejoin(self, cluster: sb.Members, node: sb.Node) -> str:
         """Rebuild the old primary from the new one's binary log, since it may have commits that no other node has."""
         others = [other for other in cluster.nodes if other is not node]
-        if await self.wait_for_primary(others) is None:  # the fail-over has failed
-            await asyncio.gather(*(run_fail_over_step(other, "START REPLICA") for other in others))
+        if await self.wait_for_primary(others) is None:  # the failover has failed
+            await asyncio.gather(*(run_failover_step(other, "START REPLICA") for other in others))
             return "it is still the primary"
         await node.restart(wipe=True)
         async with asyncio.timeout(OPERATOR_S):
@@ -197,8 +197,8 @@ class SemiSynchronous(family.MysqlClients):
 
     async def _drain(self, replica: sb.Node) -> int:
         """Let a replica apply all that it has acknowledged, and return how many commits it has then."""
-        [source] = await run_fail_over_step(replica, "STOP REPLICA IO_THREAD", "SHOW REPLICA STATUS")
-        waited, applied = await run_fail_over_step(
+        [source] = await run_failover_step(replica, "STOP REPLICA IO_THREAD", "SHOW REPLICA STATUS")
+        waited, applied = await run_failover_step(
             replica,
             f"SELECT {self.wait_for}('{source[self.received]}', {OPERATOR_S}) AS code",
             f"SELECT @@global.{self.applied} AS position",
@@ -240,7 +240,7 @@ class SemiSynchronous(family.MysqlClients):
 
 
 class Mysql(SemiSynchronous):
-    """MySQL, which has semi-synchronous replication as plug-ins."""
+    """MySQL, which has semi-synchronous replication as plugins."""
 
     name = "mysql"
     summary = "a relational database, with one primary and semi-synchronous replicas"
@@ -250,7 +250,7 @@ class Mysql(SemiSynchronous):
     oldest_version = family.MYSQL_OLDEST
     upgrades = family.MYSQL_UPGRADES
     executables = ["mysqld"]
-    promises = list_promises(fail_over="mysql-fail-over")
+    promises = list_promises(failover="mysql-failover")
 
     server = "mysqld"
     install = family.MYSQL_INSTALL
@@ -283,7 +283,7 @@ class Mariadb(SemiSynchronous):
     upgrades = sb.Upgrades(reach="same-minor", lacks="mariadb-upgrade", version_command=("mariadbd", "--version"))
     versions = family.MARIADB_VERSIONS
     executables = ["mariadbd", "mariadb-install-db"]
-    promises = list_promises(fail_over="mariadb-fail-over")
+    promises = list_promises(failover="mariadb-failover")
 
     server = "mariadbd"
     install = family.MARIADB_INSTALL
@@ -310,5 +310,5 @@ class Mariadb(SemiSynchronous):
 
 MYSQL = Mysql()
 MARIADB = Mariadb()
-MYSQL_FAIL_OVER = sb.fail_over_fault(product="mysql", promote=Mysql.fail_over, rejoin=Mysql.rejoin)
-MARIADB_FAIL_OVER = sb.fail_over_fault(product="mariadb", promote=Mariadb.fail_over, rejoin=Mariadb.rejoin)
+MYSQL_FAILOVER = sb.failover_fault(product="mysql", promote=Mysql.failover, rejoin=Mysql.rejoin)
+MARIADB_FAILOVER = sb.failover_fault(product="mariadb", promote=Mariadb.failover, rejoin=Mariadb.rejoin)

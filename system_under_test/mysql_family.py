@@ -17,7 +17,7 @@ from splitbrain.harness.products.sql import INSERT, LEVELS
 from splitbrain.interfaces.conditions import TRANSACTIONS
 
 OPERATOR_S = 30
-"""How long an operator waits for one step, as in a fail-over."""
+"""How long an operator waits for one step, as in a failover."""
 POLL_S = 0.2
 CRASH_LOG = r"got signal \d+"
 UNREPLICATED = "SET sql_log_bin = OFF"

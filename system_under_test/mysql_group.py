@@ -175,7 +175,7 @@ class MysqlGroup(family.MysqlClients):
             "relay_log": "relay",
             "performance_schema": "ON",  # the only place where a member reports on its group
             "plugin_load": "group_replication.so",
-            # "loose": MySQL has not loaded the plug-in yet when it creates the data directory.
+            # "loose": MySQL has not loaded the plugin yet when it creates the data directory.
             **{f"loose_group_replication_{name}": value for name, value in group.items()},
         }
         statements = [

@@ -167,9 +167,9 @@ class Patroni(PostgresClients):
     # "client" is PostgreSQL's, "rest" is Patroni's, and the other two are etcd's.
     ports = {"client": 5432, "rest": 8008, "etcd": 2379, "peer": 2380}
     internal_ports = ("peer", "etcd")
-    # A fail-over begins only when the leader lock has expired, after up to 20 s.
+    # A failover begins only when the leader lock has expired, after up to 20 s.
     lifecycle = sb.Lifecycle(start_s=240, elect_s=40, recover_s=60, are_estimates=True)
-    defaults = {"time_limit_s": 120.0}  # a fault waits a third of the run for a fail-over
+    defaults = {"time_limit_s": 120.0}  # a fault waits a third of the run for a failover
     events = {
         "elected": "promoted self to leader",
         "deposed": "demoted self",

@@ -2,7 +2,7 @@
 
     splitbrain run postgres@17
 
-Nothing fails over by itself. The fault `postgres-fail-over` does what an operator would.
+Nothing fails over by itself. The fault `postgres-failover` does what an operator would.
 """
 
 from __future__ import annotations
@@ -109,20 +109,20 @@ PROMISES = sb.PromiseTable(
     sb.Break(
         guarantees="durability linearizability transactions read-your-writes monotonic-reads",
         reason="a commit does not wait until it is in the log on disk, and a killed server loses the last ones",
-        faults="kill power postgres-fail-over",
+        faults="kill power postgres-failover",
         synchronous_commit=["off"],
     ),
     sb.Break(guarantees="transactions", reason=STANDBY_LAGS, read=["replica"]),
     sb.Break(
         guarantees="durability linearizability transactions",
         reason="the primary acknowledges alone, and unreplicated commits are lost when a standby is promoted",
-        faults="postgres-fail-over",
+        faults="postgres-failover",
         replication=["async"],
     ),
     sb.Break(
         guarantees="durability linearizability transactions",
         reason="a commit that is cancelled while it waits for standbys succeeds without them",
-        faults="postgres-fail-over",
+        faults="postgres-failover",
         slow_statement=["cancel"],
     ),
     sb.Break(
@@ -140,16 +140,16 @@ PROMISES = sb.PromiseTable(
     sb.Break(
         guarantees="durability linearizability transactions",
         reason="some commits do not wait for standbys",
-        faults="postgres-fail-over",
+        faults="postgres-failover",
         synchronous_commit=["mixed"],
     ),
     sb.Break(
         guarantees="linearizability transactions",
         reason="the old primary answers until it is stopped",
-        faults="postgres-fail-over",
+        faults="postgres-failover",
     ),
     isolation=ISOLATION_LEVELS,
-    faults=["postgres-fail-over"],
+    faults=["postgres-failover"],
     workloads=("register", "session", "txn"),
 )
 
@@ -449,7 +449,7 @@ class Postgres(PostgresClients):
         ask(node, "SET lock_timeout = '2s'; CLUSTER splitbrain USING splitbrain_pkey", timeout_s=60)
         return "rewrote the table"
 
-    def fail_over(self, cluster: sb.Members, node: sb.Node) -> str:
+    def failover(self, cluster: sb.Members, node: sb.Node) -> str:
         """Fail over as an operator would: promote the most advanced standby, and point the others at it."""
         standbys = [other for other in cluster.nodes if other is not node]
         successor = max(standbys, key=count_received_bytes)
@@ -479,7 +479,7 @@ def count_received_bytes(standby: sb.Node) -> int:
 
 
 SYSTEM = Postgres()
-FAIL_OVER = sb.fail_over_fault(product="postgres", promote=Postgres.fail_over, rejoin=Postgres.rejoin)
+FAILOVER = sb.failover_fault(product="postgres", promote=Postgres.failover, rejoin=Postgres.rejoin)
 CHECKPOINT = sb.product_fault(
     product="postgres",
     summary="servers make a checkpoint",

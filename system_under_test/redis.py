@@ -236,7 +236,7 @@ def configure_sentinel(node: sb.Node, cluster: sb.Members) -> str:
         f"requirepass {cluster.password}",  # the Sentinels also use it to log in to each other
         f"sentinel monitor {GROUP} {format_address(primary)} {majority}",  # so many must agree that it is down
         f"sentinel auth-pass {GROUP} {cluster.password}",
-        # With the defaults of 30 s and 3 min, no fault of a test would last long enough to cause a fail-over.
+        # With the defaults of 30 s and 3 min, no fault of a test would last long enough to cause a failover.
         f"sentinel down-after-milliseconds {GROUP} 2000",
         f"sentinel failover-timeout {GROUP} 3000",
     ]
@@ -289,7 +289,7 @@ class Redis(sb.KeyValue):
             "redis.conf": configure_server(node, cluster, fsync=options["fsync"]),
             "sentinel.conf": configure_sentinel(node, cluster),
         }
-        # Both programs record a fail-over in their configuration files. So they get copies in the data directory, once,
+        # Both programs record a failover in their configuration files. So they get copies in the data directory, once,
         # and these are synced, so that a power failure does not take them away.
         before = []
         if not node.has_data:

@@ -10,7 +10,7 @@ A test marked `torture` takes minutes. Only `make torture` runs it; other sessio
 A test has TEST_S seconds, including set-up and tear-down (LONG_TEST_S with the mark `torture`). So a test that hangs
 fails with a traceback, and nobody has to end the job.
 
-A busy machine must not fail a test. So the budgets of checkers count processor time in this process, unless the test is
+A busy machine must not fail a test. So the budgets of checkers count CPU time in this process, unless the test is
 marked `real_time`, and property tests have no deadline. They draw the same cases every time, except that `make torture`
 draws new ones for as long as its time allows (support/torture.py).
 """
@@ -193,7 +193,7 @@ for name in ("SPLITBRAIN_STORE", "SPLITBRAIN_SEED", "COLUMNS", "NO_COLOR", "FORC
 for name in ("MAKEFLAGS", "MAKELEVEL", "SIDE_BY_SIDE"):
     os.environ.pop(name, None)
 
-# Keep the order of sets random: our code must not depend on it. Setting this also stops the plug-in restarting pytest.
+# Keep the order of sets random: our code must not depend on it. Setting this also stops the plugin restarting pytest.
 os.environ.setdefault("PYTHONHASHSEED", "random")
 
 # Nothing here multiplies matrices, and hundreds of processes would each start NumPy's threads for that.
@@ -284,7 +284,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     if item.get_closest_marker("real_time"):
         deadline.now_ns = clock.monotonic_ns
     else:
-        deadline.now_ns = clock.processor_ns
+        deadline.now_ns = clock.cpu_ns
     for mark in list_resource_marks(item):
         reason = MISSING[mark]()
         if reason is not None:
@@ -330,7 +330,7 @@ def corpus() -> Path:
 
 @pytest.fixture(scope="session")
 def tickets(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A directory that installs the plug-in of examples/tickets, with its metadata, when it is on PYTHONPATH."""
+    """A directory that installs the plugin of examples/tickets, with its metadata, when it is on PYTHONPATH."""
     directory = tmp_path_factory.mktemp("tickets")
     source = directory / "source"
     shutil.copytree(ROOT / "examples" / "tickets", source, ignore=shutil.ignore_patterns("__pycache__"))

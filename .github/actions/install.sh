@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Put the splitbrain that these actions came with on the PATH of later steps, with its locked dependencies.
-# A job that has installed splitbrain itself, for example together with a plug-in, keeps that one.
+# A job that has installed splitbrain itself, for example together with a plugin, keeps that one.
 set -euo pipefail
 command -v splitbrain && exit 0
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)

@@ -83,7 +83,7 @@ def main() -> int:
     wall_s = time.perf_counter() - began_s
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     busy_s = usage.ru_utime + usage.ru_stime
-    print(f"{len(paths)} files, {options.jobs} at a time: {wall_s:.1f} s, {busy_s:.1f} s of processor time")
+    print(f"{len(paths)} files, {options.jobs} at a time: {wall_s:.1f} s, {busy_s:.1f} s of CPU time")
     slowest_first = sorted(measurements, key=lambda measurement: measurement.wall_s, reverse=True)
     for measurement in slowest_first[:SLOWEST_SHOWN]:
         print(f"  {measurement.wall_s:5.2f} s  {measurement.name}")

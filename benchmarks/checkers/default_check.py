@@ -4,7 +4,7 @@
     python benchmarks/checkers/default_check.py 50000 200000    these lengths
 
 The default may cost more only if it re-checks the verdict. The program exits with 1 if it costs more than WASTE_MAX
-times the processor time or the peak memory, and still says "Not re-checked". The histories are those of
+times the CPU time or the peak memory, and still says "Not re-checked". The histories are those of
 `transactions.py`.
 """
 
@@ -28,7 +28,7 @@ COMMAND = Path(sys.executable).with_name("splitbrain")
 class Cost(NamedTuple):
     """What one command used, and whether it re-checked its verdict."""
 
-    processor_s: float
+    cpu_s: float
     peak_mb: int
     is_rechecked: bool
 
@@ -43,7 +43,7 @@ def measure(path: Path, verify: str) -> Cost:
     result = json.loads(output.read_bytes())
     assert result["outcome"] == "valid", result["headline"]
     return Cost(
-        processor_s=usage.ru_utime + usage.ru_stime,
+        cpu_s=usage.ru_utime + usage.ru_stime,
         peak_mb=usage.ru_maxrss // 1024,
         is_rechecked=not any(verdict.get("not_rechecked") for verdict in result["verdicts"]),
     )
@@ -51,7 +51,7 @@ def measure(path: Path, verify: str) -> Cost:
 
 def is_wasteful(default: Cost, unverified: Cost) -> bool:
     """Whether the default check paid for a re-check that it did not finish."""
-    is_slower = default.processor_s > WASTE_MAX * unverified.processor_s
+    is_slower = default.cpu_s > WASTE_MAX * unverified.cpu_s
     is_larger = default.peak_mb > WASTE_MAX * unverified.peak_mb
     return (is_slower or is_larger) and not default.is_rechecked
 
@@ -72,8 +72,8 @@ def main() -> int:
             answer = "no, and work was wasted"
             exit_code = 1
         print(
-            f"{length:>12,}{unverified.processor_s:>9.2f}{unverified.peak_mb:>9,}"
-            f"{default.processor_s:>11.2f}{default.peak_mb:>12,}  {answer}",
+            f"{length:>12,}{unverified.cpu_s:>9.2f}{unverified.peak_mb:>9,}"
+            f"{default.cpu_s:>11.2f}{default.peak_mb:>12,}  {answer}",
             flush=True,
         )
     return exit_code

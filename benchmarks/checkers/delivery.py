@@ -5,7 +5,7 @@
 
 A record is a message in a send, poll or drain, or an event in a stream. Each message is sent, polled by two consumers
 and drained. Each change is a put that five streams deliver. A wrong history lacks one record in the middle. Times are
-seconds of processor time.
+seconds of CPU time.
 """
 
 from __future__ import annotations

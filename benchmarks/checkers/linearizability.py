@@ -4,7 +4,7 @@
     python benchmarks/checkers/linearizability.py --lengths 1000,10000   also --clients, --values, --indeterminate
     python benchmarks/checkers/linearizability.py --no-brief             one line per history
 
-Each history is written to a file by one process, and checked by another. Times are processor seconds.
+Each history is written to a file by one process, and checked by another. Times are CPU seconds.
 "growth" compares the time to read and check with that of a history a tenth as long, so 10 is linear.
 """
 
@@ -215,7 +215,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--clients", type=list_of(int), default=[5, 50])
     parser.add_argument("--indeterminate", type=list_of(float), default=[0.01])
     parser.add_argument("--values", type=list_of(str), default=["unique", "5"])
-    parser.add_argument("--check-timeout", type=float, default=60.0, help="seconds of processor time per history")
+    parser.add_argument("--check-timeout", type=float, default=60.0, help="seconds of CPU time per history")
     switch = argparse.BooleanOptionalAction
     parser.add_argument("--verify", action=switch, default=True, help="re-check the certificates")
     parser.add_argument("--brief", action=switch, default=True, help="print one line for all lengths, at the end")

@@ -3,7 +3,7 @@
     python benchmarks/checkers/objects.py [--operations 200000] [--clients 10] [--only queue]
 
 Concurrent clients call a correct object, and their history is written to a file. A new process then measures "read"
-(parsing the file), "judge" (the checker) and "verify" (the re-check of the certificate), in processor seconds. "ops/s"
+(parsing the file), "judge" (the checker) and "verify" (the re-check of the certificate), in CPU seconds. "ops/s"
 covers reading and judging, and "MB" is the peak memory. In a "wrong" history, two late operations have swapped their
 results. The "staleness" rows use the registers with versions from `benchmarks/checkers/sessions.py`.
 """

@@ -5,7 +5,7 @@
 
 The histories come from a correct store. Sessions take turns at random; a transaction of one to seven steps
 takes effect somewhere between its two events. Each row is measured in a process of its own; times are seconds of
-processor time.
+CPU time.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@
 
 By default 50 sessions use 200 keys in one log. A read goes to a replica that lags by at most 20 entries and is never
 behind the session. Values are unique, and a version is a position in the log. In the grid, writes take effect in a
-different order than they complete. Times are processor seconds and exclude generating the history.
+different order than they complete. Times are CPU seconds and exclude generating the history.
 """
 
 from __future__ import annotations
@@ -300,7 +300,7 @@ def generate_causal(sessions: int, keys: int, operations: int) -> Iterator[Op]:
 
 
 def time_call(function: Callable[..., Any], *arguments: Any) -> tuple[Any, float]:
-    """Call a function, and return its result and the processor seconds."""
+    """Call a function, and return its result and the CPU seconds."""
     gc.collect()
     began_s = time.process_time()
     result = function(*arguments)

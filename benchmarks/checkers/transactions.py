@@ -4,7 +4,7 @@
     python benchmarks/checkers/transactions.py 100000     stop at that length
 
 The histories are valid, so the checker cannot stop early. A transaction has one to four steps, and a key is retired
-after 32 appends, as in Jepsen. Each length runs in a new process. Times are processor seconds. "txn/s" and "MB" (peak
+after 32 appends, as in Jepsen. Each length runs in a new process. Times are CPU seconds. "txn/s" and "MB" (peak
 memory) cover reading and checking. Histories of up to 100,000 transactions are also re-checked.
 """
 

@@ -87,22 +87,22 @@ def make_record(number: int, night: int) -> Record:
 
 @contextmanager
 def measure(label: str, times: int = 1) -> Iterator[None]:
-    """Print the processor time, including child processes, and the wall time of one repetition."""
+    """Print the CPU time, including child processes, and the wall time of one repetition."""
 
-    def processor_s() -> float:
+    def cpu_s() -> float:
         children = resource.getrusage(resource.RUSAGE_CHILDREN)
         return time.process_time() + children.ru_utime + children.ru_stime
 
-    used = processor_s()
+    used = cpu_s()
     began = time.perf_counter()
     yield
-    used_ms = 1000 * (processor_s() - used) / times
+    used_ms = 1000 * (cpu_s() - used) / times
     wall_ms = 1000 * (time.perf_counter() - began) / times
     print(f"{label:<36}{used_ms:9,.1f} ms of processor {wall_ms:9,.1f} ms of wall time")
 
 
 def measure_page(path: Path) -> None:
-    """Print the processor time that the page's main thread needs to load, and to filter."""
+    """Print the CPU time that the page's main thread needs to load, and to filter."""
     chromium = os.environ.get("SPLITBRAIN_CHROMIUM") or shutil.which("chromium")
     if chromium is None:
         print("There is no Chromium, so the page is not measured.")

@@ -144,7 +144,7 @@ def invent_result(history: History) -> Result:
 
 
 def write_page(directory: Path, count: int) -> tuple[Path, float]:
-    """Write the page of a history, and return its path and the processor seconds. An existing history is reused."""
+    """Write the page of a history, and return its path and the CPU seconds. An existing history is reused."""
     history_path = directory / f"{count}.jsonl"
     if not history_path.exists():
         write_history(history_path, count)
@@ -181,7 +181,7 @@ ANIMATION = """([frames]) => new Promise((done) => {
 
 @dataclass(frozen=True, kw_only=True)
 class PageTimes:
-    """Milliseconds in the browser. The fields with "cpu" are processor time of its main thread."""
+    """Milliseconds in the browser. The fields with "cpu" are CPU time of its main thread."""
 
     first_picture_ms: float
     ready_ms: float
@@ -191,7 +191,7 @@ class PageTimes:
 
 
 def read_cpu_ms(session: Any) -> float:
-    """Return the processor time that the tab's main thread has used so far."""
+    """Return the CPU time that the tab's main thread has used so far."""
     metrics = session.send("Performance.getMetrics")["metrics"]
     seconds = next(metric["value"] for metric in metrics if metric["name"] == "TaskDuration")
     return 1000 * float(seconds)

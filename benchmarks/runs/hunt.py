@@ -41,7 +41,7 @@ def run_hunt(fields, rounds, jobs):
 
 
 def hunt_planted_bugs(names, rounds, jobs):
-    """Print a line for each bug. The hunt gets the workload, the options and the kinds of faults of its setting."""
+    """Print a line for each bug. The hunt gets the workload, the options and the fault types of its setting."""
     for name in names or BUGS:
         setting = SETTINGS[BUGS[name].setting].as_fields(name, seed=1)
         fields = {field: value for field, value in setting.items() if field not in AIMING_FIELDS}
@@ -54,7 +54,7 @@ def hunt_planted_bugs(names, rounds, jobs):
 
 
 def time_shrinking():
-    """Shrink the first failure of a planted bug. Return the result and the processor seconds."""
+    """Shrink the first failure of a planted bug. Return the result and the CPU seconds."""
     options = {**PLAN["options"], "bug": "no-fencing"}
     fields = {**PLAN, "options": options, "nemesis": ("partition",), "target": "leader", "time_limit_s": 6.0}
     fields |= {"interval_s": 0.2, "duration_s": 0.35}
@@ -85,7 +85,7 @@ def main():
     after = shrunk.after
     print(
         f"shrunk  {before.operations} operations, {before.faults} faults → {after.operations}, {after.faults}"
-        f" in {shrunk.runs} runs and {seconds:.1f} processor seconds"
+        f" in {shrunk.runs} runs and {seconds:.1f} CPU seconds"
     )
 
 

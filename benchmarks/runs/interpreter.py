@@ -36,7 +36,7 @@ class NoOpClient:
 
 
 async def time_interpreter(ops: int, workers: int, directory: Path) -> float:
-    """Return the processor seconds that the interpreter needs for `ops` operations."""
+    """Return the CPU seconds that the interpreter needs for `ops` operations."""
     recorder = Recorder(directory / f"history-{workers}-{ops}.jsonl", Header(splitbrain=1), clock.monotonic_ns)
     interpreter = Interpreter(
         recorder,
@@ -56,7 +56,7 @@ async def time_interpreter(ops: int, workers: int, directory: Path) -> float:
 
 
 async def time_task_switches(ops: int, workers: int) -> float:
-    """Return the processor seconds for `ops` bare task switches.
+    """Return the CPU seconds for `ops` bare task switches.
 
     The dispatcher wakes a worker through its inbox. The worker reports back at once, and wakes the dispatcher.
     """

@@ -1,4 +1,4 @@
-"""Measure the simulation in processor time: its event loop, a connection, the built-in store and whole runs.
+"""Measure the simulation in CPU time: its event loop, a connection, the built-in store and whole runs.
 
     python benchmarks/runs/simulation.py
     pip download --no-deps --ignore-requires-python -d DIRECTORY simloop     # optional: compare with it
@@ -159,7 +159,7 @@ class LoopFinder(Observer):
 
 
 def time_short_runs(count=20):
-    """Run and check the SHORT_PLAN plan. Return the processor seconds, callbacks and operations of one run."""
+    """Run and check the SHORT_PLAN plan. Return the CPU seconds, callbacks and operations of one run."""
     plan = resolve(SHORT_PLAN).plan
     finder = LoopFinder()
     finished = execute_in_scratch(resolve(plan), [finder])
@@ -206,7 +206,7 @@ def main():
         label = f"{nodes} nodes, {rate} ops/s"
         print(
             f"{label:<22}{virtual_s / seconds:8.1f} virtual seconds/s   "
-            f"({succeeded} operations in {virtual_s:.1f} virtual and {seconds:.2f} processor seconds, "
+            f"({succeeded} operations in {virtual_s:.1f} virtual and {seconds:.2f} CPU seconds, "
             f"{callbacks / seconds / 1000:.0f} thousand callbacks/s)"
         )
 

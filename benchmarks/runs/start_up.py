@@ -4,7 +4,7 @@
 
 An import belongs at the top of its file, unless this program shows that a command starts faster without it.
 Each command runs in a new process. Afterwards, that process makes each import that the command has avoided, in a fork
-of its own, and measures the processor time.
+of its own, and measures the CPU time.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from typing import NamedTuple
 ROOT = Path(__file__).resolve().parents[2]
 DIRECTORIES = ("splitbrain", "harness", "checkers", "reports", "workloads", "system_under_test")
 PYTEST = "pytest"
-"""Stands for the start of pytest, which loads our plug-in into every session."""
+"""Stands for the start of pytest, which loads our plugin into every session."""
 COMMANDS = (
     "--help",
     "run --help",

@@ -63,7 +63,7 @@ def ends_by_itself(checker: Checker, header: Header) -> bool:
     model = header.model
     if not model or model in MODELS or not checker.info.judged:
         return True
-    # The checker may call the model that the header names, and a plug-in's model cannot poll.
+    # The checker may call the model that the header names, and a plugin's model cannot poll.
     return model not in registry.names("models")
 
 

@@ -2,7 +2,7 @@
 
     check_isolated(history, MyChecker(), Budget(60.0, mebibytes=4096))
 
-This is the hard limit for code that does not poll its budget, such as a plug-in's checker or model, and for `--memory`.
+This is the hard limit for code that does not poll its budget, such as a plugin's checker or model, and for `--memory`.
 After a kill, the verdict is "unknown", with the last progress that the checker reported.
 
 The process serves one call after another until it is killed or its parent ends, so that thousands of small runs start
@@ -188,7 +188,7 @@ class BackgroundCall(Generic[T]):
 
 
 class _CheckerProcess(ChildProcess):
-    """A process that runs `serve`. It knows the plug-in files that were named when it started."""
+    """A process that runs `serve`. It knows the plugin files that were named when it started."""
 
     def __init__(self) -> None:
         self.plugin_files = plugin_files.list_files()
@@ -239,7 +239,7 @@ os.register_at_fork(after_in_child=_idle.clear)  # they belong to the parent
 
 
 def _take_process() -> _CheckerProcess:
-    """Take an idle process that is still alive and has the same plug-ins, or else start a new one."""
+    """Take an idle process that is still alive and has the same plugins, or else start a new one."""
     while True:
         try:
             process = _idle.pop()
@@ -354,7 +354,7 @@ def _refuse_allocations(growth_bytes: int) -> Iterator[None]:
 
 @contextmanager
 def _watch_peak(growth_bytes: int) -> Iterator[None]:
-    """Look at the peak of resident memory after every WATCH_S of processor time."""
+    """Look at the peak of resident memory after every WATCH_S of CPU time."""
     start_bytes = _read_peak_bytes()
 
     def check_peak(_number: int, _frame: object) -> None:

@@ -76,7 +76,7 @@ class Linearizability:
 
     @property
     def info(self) -> CheckerInfo:
-        """The code of a plug-in's model cannot poll the budget."""
+        """The code of a plugin's model cannot poll the budget."""
         if self.model is None or models.is_built_in(self.model):
             return _INFO
         return replace(_INFO, polls_budget=False)

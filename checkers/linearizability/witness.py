@@ -36,7 +36,7 @@ EFFORT: Final = 10
 ATTEMPTS: Final = 2_000
 WIDEST: Final = 4_000
 SHORTENING_S: Final = 5.0
-"""Seconds of processor time."""
+"""Seconds of CPU time."""
 SHOWN: Final = 12
 """Longer proofs are shown from where the failing step begins."""
 
@@ -103,7 +103,7 @@ class _ProofSearch:
         self.beginning = beginning
         self.until = steps.response[step]
         self.attempts = 0
-        self.deadline_s = clock.processor_ns() / 1e9 + SHORTENING_S
+        self.deadline_s = clock.cpu_ns() / 1e9 + SHORTENING_S
         self.end = bisect_left(steps.invoke, self.until)
         self.indeterminate = [number for number in range(self.end) if steps.response[number] == NEVER]
         definite_ends = (end if end != NEVER else -1 for end in steps.response[: self.end])
@@ -223,4 +223,4 @@ class _ProofSearch:
         return list_end_states(self.steps, window)
 
     def _is_exhausted(self) -> bool:
-        return self.attempts >= ATTEMPTS or clock.processor_ns() / 1e9 > self.deadline_s or self.spent()
+        return self.attempts >= ATTEMPTS or clock.cpu_ns() / 1e9 > self.deadline_s or self.spent()

@@ -4,7 +4,7 @@
     checkers=import_checkers("datatypes:ExactlyOnce")
 
 A check of a small file spends most of its time on imports, and needs one checker of thirty. A verifier reads these
-declarations too, and must share no code with the rules. A plug-in needs none of this, and names its functions directly.
+declarations too, and must share no code with the rules. A plugin needs none of this, and names its functions directly.
 """
 
 from __future__ import annotations

@@ -61,7 +61,7 @@ def describe_commands() -> Blocks:
     yield "# Commands"
     yield (
         "`splitbrain COMMAND --help` prints the same in a terminal. Every command takes `--debug`, which shows the"
-        " traceback of an error, and `--plugin FILE`, which loads [a plug-in](plugins.md)."
+        " traceback of an error, and `--plugin FILE`, which loads [a plugin](plugins.md)."
         " [Exit codes](exit-codes.md) has its own page."
     )
     overview = [[f"[{name}](#splitbrain-{name})", escape(summary)] for name, summary in cli.COMMANDS.items()]
@@ -246,7 +246,7 @@ FAULT_COLUMNS = ("what happens", "[effect](#facts)", "[damage](#facts)")
 
 
 def describe_faults() -> Blocks:
-    """Every kind of fault, under the fault interface that injects it."""
+    """Every fault type, under the fault interface that injects it."""
     yield "# Faults"
     yield (
         "These are the names that `--nemesis` takes for partitions, crashes, clock skew, broken disks and other faults."
@@ -292,7 +292,7 @@ def describe_faults() -> Blocks:
 
 
 def list_fault_cells(kind: FaultKind) -> list[str]:
-    """Return the cells of a kind of fault under FAULT_COLUMNS."""
+    """Return the cells of a fault type under FAULT_COLUMNS."""
     effect = f"{kind.effect}, and loses unsynced data" if kind.loses_unsynced else kind.effect
     damage = f"{kind.damage}, and voids all promises" if kind.voids_promises else kind.damage
     return [escape(kind.summary), effect, damage]
@@ -349,7 +349,7 @@ def describe_checkers() -> Blocks:
 ANOMALIES_INTRODUCTION: Final = """\
 What real [products](products.md) do not promise, or once failed to keep. Each anomaly has a command that shows it, and
 a control: the safe configuration, which stays valid under the same workload and [faults](../explanation/faults.md).
-Where no configuration is safe, the control has another kind of fault.
+Where no configuration is safe, the control has another fault type.
 
 `splitbrain demo anomalies` runs them all, or the anomalies and products that you name. It needs Docker, and commands
 with `--disk loop` need root. `--list` runs nothing:

@@ -20,12 +20,12 @@ from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.publishing.keep import keep
 from splitbrain.harness.publishing.pages import current_versions
+from splitbrain.harness.runs.cpu_limit import choose_limit_s
 from splitbrain.harness.runs.execute import Detail, execute, judge_remains
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.monitors.early_stop import StopAtCrash
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test, find_system, resolve
 from splitbrain.interfaces.environment_kind import environment_traits
@@ -133,7 +133,7 @@ class WorkerContext:
         """Make the case's run, and return it even if it was interrupted.
 
         Args:
-            is_search: Whether it is one of very many runs. It then gets a limit of processor time, since a broken
+            is_search: Whether it is one of very many runs. It then gets a limit of CPU time, since a broken
                 store may exchange messages forever. It records no messages, which is faster. And on real nodes it
                 ends early at an exit that is a violation.
         """
@@ -141,17 +141,17 @@ class WorkerContext:
             return judge_remains(test, self.run, Failure("infrastructure", self.cut_off_by), [self.watchdog])
         _log_start(self.run, test.plan)
         record: Detail = "messages"
-        processor_limit_s = None
+        cpu_limit_s = None
         if is_search:
             record = "nothing"
-            processor_limit_s = _search_limit_s(test.plan)
+            cpu_limit_s = _search_limit_s(test.plan)
         try:
             finished = execute(
                 test,
                 self.run.path,
                 [self.watchdog, *observers],
                 record=record,
-                processor_limit_s=processor_limit_s,
+                cpu_limit_s=cpu_limit_s,
                 extra_monitors=_list_search_monitors(test) if is_search else (),
             )
         except RunInterrupted as interruption:
@@ -169,7 +169,7 @@ class WorkerContext:
         """Repeat a simulated run. It writes inside the first run's directory, so a killed worker leaves no files."""
         with tempfile.TemporaryDirectory(dir=self.run.path) as directory:
             limit = _search_limit_s(finished.plan)
-            return execute(finished.test, Path(directory), [self.watchdog], record=record, processor_limit_s=limit)
+            return execute(finished.test, Path(directory), [self.watchdog], record=record, cpu_limit_s=limit)
 
     def execute_aside(
         self, test: Test, *, replaces_run: Callable[[FinishedRun], bool] = lambda _finished: False
@@ -185,9 +185,7 @@ class WorkerContext:
             limit_s = _search_limit_s(test.plan)
             monitors = _list_search_monitors(test)
             try:
-                finished = execute(
-                    test, aside.path, [self.watchdog], processor_limit_s=limit_s, extra_monitors=monitors
-                )
+                finished = execute(test, aside.path, [self.watchdog], cpu_limit_s=limit_s, extra_monitors=monitors)
             except RunInterrupted as interruption:
                 return interruption.finished
             if not replaces_run(finished):
@@ -243,7 +241,7 @@ def _list_search_monitors(test: Test) -> list[type[Monitor]]:
 
 
 def _search_limit_s(plan: Plan) -> float:
-    """Return the processor time that one run of a search may take.
+    """Return the CPU time that one run of a search may take.
 
     It is at least `STUCK_S`, so that the supervisor ends code that never awaits, and names that cause.
     """

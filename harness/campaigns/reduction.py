@@ -105,7 +105,7 @@ def reduce_finding(
     Args:
         plan: Its plan, with the passwords that `run` does not store.
         store: Gets the reduced run, but no line in its index.
-        time_limit_s: None for the default. In the simulation, it counts processor time.
+        time_limit_s: None for the default. In the simulation, it counts CPU time.
         jobs, executor: As for `open_workers`. A simulated run is shrunk on this machine.
         base_image: As in `Case`.
         anomaly: The name of the anomaly that must remain; None for the most serious one.
@@ -408,9 +408,9 @@ def shrink_simulated(
 def _run_controls(small: FinishedRun, wanted: WantedAnomalies, budget_s: float) -> tuple[str, ...]:
     """Run a shrunk plan without each of its faults, with its own seed and with others.
 
-    No run begins after `budget_s` processor seconds: a search that was cut short may have left a long plan.
+    No run begins after `budget_s` CPU seconds: a search that was cut short may have left a long plan.
     """
-    deadline_ns = clock.processor_ns() + round(budget_s * 1e9)
+    deadline_ns = clock.cpu_ns() + round(budget_s * 1e9)
     assert small.history is not None
     plan = small.plan
     if not plan.faults:
@@ -424,7 +424,7 @@ def _run_controls(small: FinishedRun, wanted: WantedAnomalies, budget_s: float) 
         control = msgspec.structs.replace(plan, faults=other_faults)
         count = TrialCount()
         for number in range(SIMULATED_CONTROLS):
-            if clock.processor_ns() > deadline_ns:
+            if clock.cpu_ns() > deadline_ns:
                 break
             test = resolve(reseed(control, number), system=small.test.system, workload=small.test.workload)
             count.runs += 1

@@ -17,10 +17,10 @@ from splitbrain.base import clock, output, redaction, shutdown, system_files
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, MistakeInPlanError, WorkerContext
 from splitbrain.harness.runs.audit import limit_final_audit_s
+from splitbrain.harness.runs.cpu_limit import estimate_cost_s
 from splitbrain.harness.runs.deadlines import DEADLINES_S
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.probes import SILENCE_S
-from splitbrain.harness.runs.processor_limit import estimate_cost_s
 from splitbrain.harness.runs.resolve import enter_namespace
 from splitbrain.history.op import Op
 from splitbrain.interfaces.environment_kind import Environment

@@ -117,7 +117,7 @@ def _run_command(arguments: list[str], *, owns_process: bool) -> int:
     except KeyboardInterrupt:
         _print_error("Interrupted.")
         return shutdown.exit_code
-    except BaseException as error:  # also `sys.exit` in a plug-in: only a verdict may give 0 or 1
+    except BaseException as error:  # also `sys.exit` in a plugin: only a verdict may give 0 or 1
         for text in [" ".join(arguments), *arguments]:  # the error may quote an argument that never reached a plan
             redaction.add_text(text)
         return _report_error(error, debug=debug)

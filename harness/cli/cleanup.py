@@ -42,7 +42,7 @@ def build_parser() -> Parser:
     remote = {name: kind for name, kind in kinds.items() if kind.is_remote}
     options = {}
     for kind in remote.values():
-        with suppress(ImportError):  # a plug-in that lacks a library must not prevent cleaning elsewhere
+        with suppress(ImportError):  # a plugin that lacks a library must not prevent cleaning elsewhere
             options.update({option.name: option for option in kind.options})  # several may share one
     arguments.add_options(parser, f"machines, for --on {' or '.join(remote)}", tuple(options.values()))
     parser.warn_if_ignored(

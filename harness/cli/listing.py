@@ -1,4 +1,4 @@
-"""`splitbrain list`: list the installed plug-ins."""
+"""`splitbrain list`: list the installed plugins."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from splitbrain.base.errors import PlanError, UsageError
 from splitbrain.base.output import escape_line
 from splitbrain.harness.judging import suites
 from splitbrain.interfaces.arguments import Parser
-from splitbrain.interfaces.fail_over import find_fail_over
+from splitbrain.interfaces.failover import find_failover
 
 FACTS: Final = ("role", "checkers", "cost", "source")
 GROUPS: Final = ("systems", "workloads", "faults", "checkers", "models", "environments")
@@ -67,8 +67,8 @@ def _describe_system(name: str) -> Iterator[str]:
         oldest = f", from {system.oldest_version} on" if system.oldest_version else ""
         yield f"official   {system.image.format(version='VERSION')} for {name}@VERSION{oldest}"
     yield f"workloads  {', '.join(find_workloads(name))}"
-    if fail_over := find_fail_over(name):
-        yield f"fail-over  --nemesis {fail_over}"
+    if failover := find_failover(name):
+        yield f"failover  --nemesis {failover}"
 
 
 def find_workloads(system: str) -> list[str]:
@@ -82,7 +82,7 @@ def _supports(system: str, workload: str) -> bool:
 
     try:
         selection = select({"system": system, "workload": workload})
-    except PlanError:  # a plug-in that cannot be loaded
+    except PlanError:  # a plugin that cannot be loaded
         return False
     plan = msgspec.structs.replace(selection.plan, options=fill_in_options(selection))
     return not find_misfit(plan, selection.system, selection.workload)
@@ -98,7 +98,7 @@ def _describe_group(group: str) -> list[dict[str, str]]:
 
 
 def _summarize(group: str, name: str) -> str:
-    """Return a plug-in's summary, or its import error, so that a broken plug-in does not hide the others."""
+    """Return a plugin's summary, or its import error, so that a broken plugin does not hide the others."""
     try:
         return registry.summary(registry.load(group, name))
     except PlanError as error:

@@ -22,7 +22,7 @@ from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import Selection, find_environments_with
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
-from splitbrain.interfaces.fail_over import find_fail_over
+from splitbrain.interfaces.failover import find_failover
 from splitbrain.interfaces.protocols import Option
 from splitbrain.interfaces.upgrades import UPGRADE_TO
 from splitbrain.plan import Plan
@@ -69,7 +69,7 @@ def build_parser(selection: Selection, defaults: Plan) -> Parser:
     _add_load(parser, defaults)
     _add_faults(parser, defaults, has_episodes=not names_faults(selection.system.defaults))
     _add_guarantees(parser, defaults)
-    title = "the life of a server (docs/reference/lifecycle.md)"
+    title = "server lifecycle (docs/reference/lifecycle.md)"
     arguments.add_options(parser, title, _apply_defaults(selection.lifecycle_options, defaults))
     _add_runs(parser)
     for owner, options in (
@@ -123,8 +123,8 @@ def _add_load(parser: Parser, defaults: Plan) -> None:
 
 def _add_faults(parser: Parser, defaults: Plan, *, has_episodes: bool) -> None:
     default_kinds = "aimed episodes" if has_episodes else format_value(defaults.nemesis)
-    fail_over = find_fail_over(defaults.system)
-    others = f"{fail_over} to change the leader, or none" if fail_over else "or none"
+    failover = find_failover(defaults.system)
+    others = f"{failover} to change the leader, or none" if failover else "or none"
     group = parser.add_argument_group("faults")
     add = group.add_argument
     add(
@@ -260,7 +260,7 @@ def _find_plugins_with(group: str, option: str) -> list[str]:
 def _format_epilog() -> str:
     """The end of --help-all: the names of faults and targets."""
     paragraphs = (
-        f"kinds of faults: {', '.join(registry.names('faults'))}",
+        f"fault types: {', '.join(registry.names('faults'))}",
         f"targets: {', '.join(targets.NAMED)}, or names: n1,n2",
         "Other systems, workloads and environments have other options: add --help-all to a command that names them,"
         " such as `splitbrain run etcd --on ssh --help-all`. --matrix has a --help of its own.",

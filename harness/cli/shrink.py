@@ -55,7 +55,7 @@ def build_parser() -> Parser:
     add(
         "--time-limit",
         type=arguments.seconds,
-        help=f"for the search (default: {REAL_LIMIT_S:g} s; on sim, {SIMULATED_LIMIT_S:g} s of processor time)",
+        help=f"for the search (default: {REAL_LIMIT_S:g} s; on sim, {SIMULATED_LIMIT_S:g} s of CPU time)",
     )
     add("--jobs", "-j", type=arguments.jobs, default=1, help="runs at once (default: 1)")
     arguments.add_store(parser)
@@ -127,7 +127,7 @@ def _print_listing(reduced: ReducedFinding, shrunk: ShrinkResult) -> None:
     tried = "".join(f"{sentence}\n" for sentence in reduced.counterexample.tried)
     sys.stdout.write(
         f"Reduced from {shrunk.before.describe()} to {shrunk.after.describe()}. {minimal}\n"
-        f"({shrunk.runs} runs, {shrunk.seconds:.1f} processor seconds)\n\n{counterexample}\n{tried}\n"
+        f"({shrunk.runs} runs, {shrunk.seconds:.1f} CPU seconds)\n\n{counterexample}\n{tried}\n"
         f"  run     {path}\n  test    {next(path.glob('test_no_*.py'))}\n"
         f"  replay  splitbrain replay {path}\n"
     )

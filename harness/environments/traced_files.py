@@ -47,7 +47,7 @@ class TracedFiles:
 
 
 class RemoteTracedFiles(TracedFiles):
-    """For nodes on which each question starts a program. To poll them would take more processor time than the servers.
+    """For nodes on which each question starts a program. To poll them would take more CPU time than the servers.
 
     So a node is told its crash points only when they change, and one question waits there until a thread is held.
 

@@ -3,7 +3,7 @@
 - `fault`      the interface of a fault: inject it, lift it, and return evidence for both
 - `runner`     the steps that all faults share: choose targets, inject, prove, lift, prove again
 - `nemesis`    injects and lifts the faults of a run, and keeps them out of each other's way
-- `catalogue`  finds kinds of faults, which are entry points, by name
+- `catalogue`  finds fault types, which are entry points, by name
 - `targets`    which nodes ("leader", "minority", ...) are hit, decided when the fault is injected
 - `leaders`    finds out which node leads
 - `partition`, `links`, `process`, `machine`, `disk`, `clock`, `membership`   the faults, one file per family

@@ -1,4 +1,4 @@
-"""Finds the kinds of faults, which are entry points, and validates the faults of a plan.
+"""Finds the fault types, which are entry points, and validates the faults of a plan.
 
 A package registers a kind in its `pyproject.toml`:
 
@@ -28,7 +28,7 @@ NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 def find_fault(name: str) -> FaultKind:
-    """Look up a kind of fault by its name.
+    """Look up a fault type by its name.
 
     Raises:
         PlanError: There is none, or something else is registered under this name.
@@ -40,7 +40,7 @@ def find_fault(name: str) -> FaultKind:
 
 
 def usable_faults() -> dict[str, FaultKind]:
-    """Return all kinds of faults by name, except those that cannot be imported, as when a driver is broken."""
+    """Return all fault types by name, except those that cannot be imported, as when a driver is broken."""
     kinds = {}
     for name in registry.names("faults"):
         with suppress(PluginImportError):
@@ -49,12 +49,12 @@ def usable_faults() -> dict[str, FaultKind]:
 
 
 def general_faults() -> dict[str, FaultKind]:
-    """Return all kinds of faults that do not belong to one system, by name."""
+    """Return all fault types that do not belong to one system, by name."""
     return {name: kind for name, kind in usable_faults().items() if not kind.system}
 
 
 def available_faults(environment: Environment, options: Mapping[str, Any]) -> frozenset[str]:
-    """Return the general kinds of faults that an environment can inject with these options.
+    """Return the general fault types that an environment can inject with these options.
 
     The result also contains CRASH_POINTS if the environment has them.
     """
@@ -68,7 +68,7 @@ def available_faults(environment: Environment, options: Mapping[str, Any]) -> fr
 
 
 def find_lacking_kinds(lacking: Mapping[str, str]) -> dict[str, str]:
-    """Map each general kind of fault that an environment's `lacking` rules out, and CRASH_POINTS, to the reason."""
+    """Map each general fault type that an environment's `lacking` rules out, and CRASH_POINTS, to the reason."""
     reasons = {name: kind.why_lacking(lacking) for name, kind in general_faults().items()}
     reasons[CRASH_POINTS] = lacking.get(CRASH_POINTS, "")
     return {name: reason for name, reason in reasons.items() if reason}
@@ -85,7 +85,7 @@ def find_needs(plan: Plan) -> frozenset[str]:
 
 
 def list_facts(plan: Plan) -> dict[str, FaultFacts]:
-    """Return the facts of each kind of fault that a run of this plan may inject."""
+    """Return the facts of each fault type that a run of this plan may inject."""
     return {name: find_fault(name).facts for name in sorted(plan.nemesis)}
 
 

@@ -145,7 +145,7 @@ class FaultContext:
 
 @dataclass(frozen=True)
 class FaultKind:
-    """One kind of fault.
+    """One fault type.
 
     Attributes:
         summary: What it does, in a few words.

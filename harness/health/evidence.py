@@ -241,7 +241,7 @@ def _describe_operations(run: RecordedRun) -> str:
 
 
 def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[Gap]:
-    """Report the kinds of faults that never had an effect. One fault that reached the servers is enough for a kind."""
+    """Report the fault types that never had an effect. One fault that reached the servers is enough for a kind."""
     for kind in kinds:
         noun = name_fault(kind, run.history.header.fault_kinds)
         same_kind = [fault for fault in run.faults if fault.kind == kind]
@@ -477,8 +477,8 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
     if run.changes_of_leader is None and run.faults and "leader_command" in run.plan.options:
         yield Gap("No change of leader was seen: the leader is unknown (--leader-command).", is_tolerated=True)
     else:
-        could_fail_over = any(fault.facts.effect == "cuts" or fault.facts.interrupts for fault in run.faults)
-        caveat = NO_FAILOVER if could_fail_over and run.changes_of_leader == 0 else ""
+        could_failover = any(fault.facts.effect == "cuts" or fault.facts.interrupts for fault in run.faults)
+        caveat = NO_FAILOVER if could_failover and run.changes_of_leader == 0 else ""
         hint = " Try --target leader." if caveat and run.plan.target == "random" and not run.plan.faults else ""
         yield Gap(f"No change of leader was seen.{hint}", is_tolerated=True, caveat=caveat)
 
@@ -594,7 +594,7 @@ def _need_every_log(run: RecordedRun) -> Iterator[Gap]:
 
 def _describe_exits(run: RecordedRun) -> str:
     if not run.exits:
-        return "No server exited unasked."
+        return "No server crashed."
     excuses = [find_excuse(server_exit, run.faults) for server_exit in run.exits]
     if not all(excuses):
         return ""  # an exit without an excuse is a violation, which `exits` reports

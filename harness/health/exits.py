@@ -42,9 +42,9 @@ QUOTE_MAX: Final = 270
 
 EXITED: Final = AnomalyKind(
     name=SERVER_EXIT,
-    headline="Servers exited unasked",
-    single="A server exited unasked",
-    one="server exited unasked",
+    headline="Servers crashed",
+    single="A server crashed",
+    one="server crashed",
     many="unasked exits of servers",
     severity=46,
 )

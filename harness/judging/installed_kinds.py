@@ -26,6 +26,6 @@ def list_installed_kinds() -> list[AnomalyKind]:
 def _create_installed_checkers() -> dict[str, Checker]:
     checkers = {}
     for name in registry.names("checkers"):
-        with suppress(PlanError, TypeError):  # a plug-in that is broken, or needs arguments
+        with suppress(PlanError, TypeError):  # a plugin that is broken, or needs arguments
             [checkers[name]] = create_checkers([name])
     return checkers

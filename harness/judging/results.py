@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.judging.run_facts import Failure
 
 KINDS_NAMED_MAX: Final = 4
-"""The most kinds of faults that a headline names."""
+"""The most fault types that a headline names."""
 
 
 def build_failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) -> Result:
@@ -137,7 +137,7 @@ def _get_last_event_ns(history: History) -> int:
 
 
 def _count_fault_hits(faults: Sequence[FaultWindow], planned_kinds: Sequence[str]) -> tuple[FaultHits, ...]:
-    """Count how often each planned or injected kind of fault hit in each possible circumstance."""
+    """Count how often each planned or injected fault type hit in each possible circumstance."""
     if not any(fault.phase for fault in faults):
         return ()
     hits = count_hits(faults)

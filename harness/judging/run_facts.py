@@ -28,7 +28,7 @@ class Failure(NamedTuple):
 
     outcome: Outcome
     reason: str
-    exceeded_processor_limit: bool = False
+    exceeded_cpu_limit: bool = False
 
 
 @dataclass(frozen=True)

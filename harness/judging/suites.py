@@ -66,7 +66,7 @@ def _create_registered(name: str) -> Checker:
 
 
 def describe_checker(name: str) -> dict[str, str]:
-    """Return the name, summary, role, cost and source of a checker. A broken plug-in has its error as its summary."""
+    """Return the name, summary, role, cost and source of a checker. A broken plugin has its error as its summary."""
     try:
         info = _create_registered(name).info
     except (PlanError, TypeError) as error:  # a TypeError if it needs arguments
@@ -85,7 +85,7 @@ def describe_models() -> list[dict[str, str]]:
             declared = models.model(name)
             if name not in declared.synonyms:
                 rows.append(_describe_model(name, declared))
-        except PlanError as error:  # a broken plug-in does not hide the others
+        except PlanError as error:  # a broken plugin does not hide the others
             rows.append({"name": name, "summary": str(error), "checkers": "", "cost": "", "source": ""})
     return rows
 
@@ -110,7 +110,7 @@ def describe_all() -> dict[str, list[dict[str, str]]]:
 
 
 def can_judge(checker: Checker, model: str) -> bool:
-    """Whether a checker understands a model. A plug-in's model is trusted to fit."""
+    """Whether a checker understands a model. A plugin's model is trusted to fit."""
     from splitbrain.checkers import models
 
     return not models.is_built_in(model) or not checker.info.models or model in checker.info.models

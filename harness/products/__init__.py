@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from splitbrain.harness.clients.http import JsonStream, open_http, request_json
-from splitbrain.harness.products.faults import fail_over_fault, product_fault
+from splitbrain.harness.products.faults import failover_fault, product_fault
 from splitbrain.harness.products.key_value import KeyValue, Pauses, Refused
 from splitbrain.harness.products.membership import Elastic
 from splitbrain.harness.products.recipes import apt, conda, go_module, maven, wheel
@@ -40,7 +40,7 @@ __all__ = [
     "Upgrades",
     "apt",
     "conda",
-    "fail_over_fault",
+    "failover_fault",
     "go_module",
     "make_certificate",
     "make_tls_context",

@@ -73,8 +73,8 @@ def product_fault(
     )
 
 
-def fail_over_fault(product: str, promote: Callable[..., Any], rejoin: Callable[..., Any]) -> FaultKind:
-    """Define the fail-over of a `product`: cut off the primary and call `promote`; later heal, and call `rejoin`."""
+def failover_fault(product: str, promote: Callable[..., Any], rejoin: Callable[..., Any]) -> FaultKind:
+    """Define the failover of a `product`: cut off the primary and call `promote`; later heal, and call `rejoin`."""
     summary = "the primary is cut off, and a standby promoted"
     return product_fault(
         product,

@@ -1,6 +1,6 @@
 """Builds the counterexample, the page or the listing of a run.
 
-Reports know nothing of systems and plug-ins. This module looks up what they need, such as a system's log patterns, and
+Reports know nothing of systems and plugins. This module looks up what they need, such as a system's log patterns, and
 passes it to them.
 """
 

@@ -144,7 +144,7 @@ def versions_of(first_log_entry: Mapping[str, Any], product: Mapping[str, str]) 
 
 
 def configuration_of(plan: Plan) -> RunConfiguration:
-    """Return what differs from the defaults in a plan, apart from versions, addresses, kinds of faults, seed and load.
+    """Return what differs from the defaults in a plan, apart from versions, addresses, fault types, seed and load.
 
     That includes what defines the system under test: its commands, before placeholders and choices are filled in, and
     its image.
@@ -213,7 +213,7 @@ def _shorten_image(reference: str) -> str:
 
 
 def _find_default_options(plan: Plan) -> dict[str, Setting]:
-    """Return the default of each option that is part of a configuration; {} if a plug-in is missing."""
+    """Return the default of each option that is part of a configuration; {} if a plugin is missing."""
     try:
         selection = select(plan)
     except PlanError:

@@ -49,7 +49,7 @@ def names_faults(fields: Collection[str]) -> bool:
 
 
 def drop_unasked_kills(test: ResolvedTest, kinds: Collection[str], fields: Collection[str]) -> tuple[str, ...]:
-    """Return these kinds of faults, without kills and power failures if the user's own server keeps no data.
+    """Return these fault types, without kills and power failures if the user's own server keeps no data.
 
     Outside episodes they can hit all nodes at once. They stay if the user's `fields` name faults or a target.
     """
@@ -77,7 +77,7 @@ def with_default_faults(test: ResolvedTest, available: Collection[str]) -> Plan:
     """Return the test's plan with the default episodes; unchanged if its cluster cannot be cut or killed.
 
     Args:
-        available: The kinds of faults that its environment can inject.
+        available: The fault types that its environment can inject.
     """
     plan = test.plan
     kinds = [kind for kind in KINDS if kind in available]

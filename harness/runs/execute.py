@@ -32,13 +32,13 @@ from splitbrain.harness.faults.catalogue import list_facts
 from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.runs.client_logs import logging_to
 from splitbrain.harness.runs.controller import Controller
+from splitbrain.harness.runs.cpu_limit import choose_limit_s, discard_quietly, limit_cpu_time
 from splitbrain.harness.runs.driver import Driver, PlanDriver
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.monitors.catalogue import choose_monitors
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.own_faults import declare_own_faults
-from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly, limit_processor_time
 from splitbrain.harness.runs.read_back import read_and_judge, result_of_failure
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.set_up import UnreachableClockError
@@ -61,7 +61,7 @@ def execute(
     observers: Sequence[Observer] = (),
     *,
     record: Detail = "nothing",
-    processor_limit_s: float | None = None,
+    cpu_limit_s: float | None = None,
     extra_monitors: Sequence[type[Monitor]] = (),
     driver: Driver | None = None,
 ) -> FinishedRun:
@@ -70,7 +70,7 @@ def execute(
     Args:
         directory: Receives the history and the logs. It comes from `scratch_directory` or `keep.begin_run`.
         record: For a simulated run: what `FinishedRun.recording` lists.
-        processor_limit_s: For a simulated run: the processor seconds after which it fails (`processor_limit.py`).
+        cpu_limit_s: For a simulated run: the CPU seconds after which it fails (`cpu_limit.py`).
         extra_monitors: Monitors that the caller wants, whatever the plan says.
         driver: For a real run: what makes its operations and faults, instead of the plan.
 
@@ -87,13 +87,13 @@ def execute(
     if isinstance(environment, SimEnvironment):
         environment.record = _SIMULATION_RECORDS[record]
     else:
-        processor_limit_s = None  # stopping the loop would leave a real cluster behind
+        cpu_limit_s = None  # stopping the loop would leave a real cluster behind
     for observer in observers:
         observer.on_start(environment)
 
     monitors = [*choose_monitors(test.plan), *extra_monitors]
     controller = Controller(test, environment, run, observers, monitors, driver or PlanDriver())
-    failure = _run_controller(controller, processor_limit_s)
+    failure = _run_controller(controller, cpu_limit_s)
     controls = controller.controls
     exact = None
     if controls is not None:
@@ -109,7 +109,7 @@ def execute(
     if interrupted and not run.history_path.exists():
         raise KeyboardInterrupt
 
-    if failure is not None and failure.exceeded_processor_limit:
+    if failure is not None and failure.exceeded_cpu_limit:
         finished = FinishedRun(test, run, result_of_failure(test, failure))
     else:
         finished = _judge(test, run, failure, observers)
@@ -137,7 +137,7 @@ def execute(
 def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record: Detail = "nothing") -> FinishedRun:
     """Like `execute`, for a run that leaves no files. A simulated run gets the usual processor limit."""
     with scratch_directory(in_memory=test.environment.is_simulated) as directory:
-        return execute(test, directory, observers, record=record, processor_limit_s=choose_limit_s(test.plan))
+        return execute(test, directory, observers, record=record, cpu_limit_s=choose_limit_s(test.plan))
 
 
 def judge_remains(test: Test, run: Run, failure: Failure, observers: Sequence[Observer] = ()) -> FinishedRun:
@@ -154,7 +154,7 @@ def scratch_directory(*, in_memory: bool = True) -> AbstractContextManager[Path]
     return temporary_directory()
 
 
-def _run_controller(controller: Controller, processor_limit_s: float | None) -> Failure | None:
+def _run_controller(controller: Controller, cpu_limit_s: float | None) -> Failure | None:
     """Run the controller. Return a failure instead of raising it, so that the recorded history is still judged."""
 
     def warn(text: str) -> None:
@@ -162,7 +162,7 @@ def _run_controller(controller: Controller, processor_limit_s: float | None) -> 
             observer.on_warning(redaction.redact(text))
 
     error: BaseException | None = None
-    with logging_to(controller.directory.path / "clients.log", warn), limit_processor_time(processor_limit_s) as limit:
+    with logging_to(controller.directory.path / "clients.log", warn), limit_cpu_time(cpu_limit_s) as limit:
         try:
             controller.environment.preflight(controller.test.system)
             with _undoing_changes(controller):
@@ -175,8 +175,8 @@ def _run_controller(controller: Controller, processor_limit_s: float | None) -> 
     if error is None:
         return None
     if limit.is_over:
-        reason = f"The run exceeded its limit of {processor_limit_s:g} processor seconds."
-        failure = Failure("harness", reason, exceeded_processor_limit=True)
+        reason = f"The run exceeded its limit of {cpu_limit_s:g} CPU seconds."
+        failure = Failure("harness", reason, exceeded_cpu_limit=True)
     else:
         failure = _classify_error(error)
     # If the clean-up failed too, a note of the error says what was left behind.

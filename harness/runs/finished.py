@@ -31,7 +31,7 @@ class FinishedRun:
         test: What was run.
         run: The directory that it wrote to.
         result: The verdict. If the run itself failed, its outcome is "infrastructure" or "harness".
-        history: What was recorded; None if nothing was, or if the run exceeded its processor time.
+        history: What was recorded; None if nothing was, or if the run exceeded its CPU time.
         exact: The plan with all faults and operations listed; None if the run failed.
         started_ns: The environment's clock when the history began.
         file_operations: The servers' file calls in the main phase, rarest first; empty unless the plan traces files.

@@ -68,7 +68,7 @@ VERBS: Final = {
 
 
 def declare_own_faults(plan: Plan) -> None:
-    """Let this process find the kinds of faults that a plan declares. Nothing is run.
+    """Let this process find the fault types that a plan declares. Nothing is run.
 
     Raises:
         PlanError: A name is malformed or taken, or an effect is unknown.

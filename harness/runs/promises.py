@@ -120,7 +120,7 @@ def find_promised(test: ResolvedTest, faults: Collection[str] | None = None) -> 
     do not ask for. If the set is empty, the test can only find a crash or corruption.
 
     Args:
-        faults: Kinds of faults; None for the plan's faults.
+        faults: Fault types; None for the plan's faults.
     """
 
     kinds = test.plan.nemesis if faults is None else faults

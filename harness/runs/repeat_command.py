@@ -96,7 +96,7 @@ def _must_name_field(plan: Plan, defaults: Plan, name: str) -> bool:
 def _find_defaults(plan: Plan) -> Plan:
     """Return the default plan of this plan's system, with the default of each option that this plan can have.
 
-    A run may come from a machine with other plug-ins. Then this returns the general defaults, without options.
+    A run may come from a machine with other plugins. Then this returns the general defaults, without options.
     """
     # Only a plan with a client has the option `client`. A URL's scheme brings options and defaults of its own.
     options = {}

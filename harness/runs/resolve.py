@@ -613,7 +613,7 @@ def _suggest_fewer_faults(test: Test, environments: Sequence[str], kinds: Sequen
 
 
 def _would_run(test: Test, on: str, nemesis: Sequence[str]) -> bool:
-    """Whether the test passes all checks with this environment and these kinds of faults."""
+    """Whether the test passes all checks with this environment and these fault types."""
     plan = msgspec.structs.replace(test.plan, on=on, nemesis=tuple(nemesis))
     changed = replace(test, plan=plan, environment=find_environment(on))
     try:

@@ -18,9 +18,9 @@ from typing import Any, Self
 from splitbrain.base import clock
 from splitbrain.base.errors import PlanError, UsageError, suggest_name
 from splitbrain.base.workers import open_pool
+from splitbrain.harness.runs.cpu_limit import choose_limit_s
 from splitbrain.harness.runs.execute import execute, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.failure import FailingRun, locate_anomaly
 from splitbrain.plan import Plan
@@ -112,15 +112,15 @@ class CandidateRunner:
         return [failure for failure, _ in results]
 
     def now_ns(self) -> int:
-        """Return the processor time of this process, plus the average of the workers."""
-        return clock.processor_ns() + self._spent_ns
+        """Return the CPU time of this process, plus the average of the workers."""
+        return clock.cpu_ns() + self._spent_ns
 
 
 def _run_candidate(
     plan: Plan, wanted: WantedAnomalies, slowness: float, original: Test | None = None
 ) -> tuple[FailingRun | None, int]:
     """Return how the plan fails, and the processor nanoseconds that it took."""
-    began_ns = clock.processor_ns()
+    began_ns = clock.cpu_ns()
     try:
         if original is None:
             test = resolve(plan)
@@ -129,10 +129,10 @@ def _run_candidate(
     except PlanError:  # an edit went too far, and `splitbrain run` would refuse its plan
         return None, 0
     with scratch_directory() as directory:
-        finished = execute(test, directory, processor_limit_s=choose_limit_s(plan, slowness))
+        finished = execute(test, directory, cpu_limit_s=choose_limit_s(plan, slowness))
     anomaly = find_wanted(finished, wanted)
     failure = None
     if anomaly is not None and finished.exact is not None and finished.history is not None:
         failure = locate_anomaly(finished.exact, finished.history.events, anomaly)
         failure = replace(failure, started_ns=finished.started_ns, memory=format_memory(finished.memory))
-    return failure, clock.processor_ns() - began_ns
+    return failure, clock.cpu_ns() - began_ns

@@ -242,7 +242,7 @@ def drop_idle_end(plan: Plan) -> Plan | None:
 
 
 def _drop_unused_settings(plan: Plan) -> Plan | None:
-    """Drop the pause before an empty final phase, and `combine` if there is only one kind of fault."""
+    """Drop the pause before an empty final phase, and `combine` if there is only one fault type."""
     has_final_phase = any(op.phase == "final" for op in list_operations(plan))
     quiet_s = plan.quiet_s if has_final_phase else 0.0
     return replace(plan, quiet_s=quiet_s, combine=plan.combine and len(list_kinds(plan)) > 1)

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.runs.processor_limit import estimate_cost_s
+from splitbrain.harness.runs.cpu_limit import estimate_cost_s
 from splitbrain.harness.shrink import draws
 from splitbrain.harness.shrink.deletion import delete_all
 from splitbrain.harness.shrink.failure import FailingRun

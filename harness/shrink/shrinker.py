@@ -6,7 +6,7 @@ A candidate is accepted if its run shows an anomaly with the same name and guara
 2. Guess: try short time windows of the run with many seeds (`window_passes.py`).
 3. Replay the run's random draws, trim both ends, and delete faults, clients, keys and operations
    (`replay_passes.py`).
-4. With other seeds too, delete fault kinds, nodes, keys and clients. Then delete faults and operations and simplify
+4. With other seeds too, delete fault types, nodes, keys and clients. Then delete faults and operations and simplify
    times, targets and values, until nothing changes.
 5. Look for a seed that fails without remembered draws, or else keep as few draws as possible.
 
@@ -27,9 +27,9 @@ import msgspec
 from splitbrain.base import clock
 from splitbrain.base.errors import SplitbrainError, UsageError
 from splitbrain.base.words import format_count
+from splitbrain.harness.runs.cpu_limit import estimate_cost_s
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.processor_limit import estimate_cost_s
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink import draws, edits
 from splitbrain.harness.shrink.candidates import CandidateRunner, WantedAnomalies
@@ -207,9 +207,9 @@ def _measure_slowness(test: Test, plan: Plan) -> float:
     It times a run in which nothing happens, because the bug may have made the failing run slow.
     """
     idle = msgspec.structs.replace(plan, faults=(), operations=(), time_limit_s=1.0)
-    began_ns = clock.processor_ns()
+    began_ns = clock.cpu_ns()
     execute_in_scratch(_with_plan(test, idle))
-    elapsed_s = (clock.processor_ns() - began_ns) / 1e9
+    elapsed_s = (clock.cpu_ns() - began_ns) / 1e9
     return max(SLOWNESS_MIN, elapsed_s / estimate_cost_s(idle))
 
 
@@ -347,10 +347,10 @@ def _is_smaller(plan: Plan, other: Plan) -> bool:
 
 
 def _delete_groups(search: PlanSearch) -> None:
-    """Trim the end, which makes all later trials cheaper. Then delete whole fault kinds, nodes, keys and clients."""
+    """Trim the end, which makes all later trials cheaper. Then delete whole fault types, nodes, keys and clients."""
     search.try_adopt(edits.shorten_quiet(search.plan))
     trim_end(search)
-    search.delete("kinds of faults", edits.list_kinds(search.plan), edits.with_kinds)
+    search.delete("fault types", edits.list_kinds(search.plan), edits.with_kinds)
     for count in range(3, search.plan.nodes, 2):  # clusters have an odd number of nodes
         if search.try_adopt(edits.with_nodes(search.plan, count)):
             break

@@ -10,7 +10,7 @@
         judged.assert_valid()
 
 Like the command line, this package is an entry point and may import the rest of splitbrain. This file imports
-nothing, because pytest loads the plug-in beside it into every session.
+nothing, because pytest loads the plugin beside it into every session.
 """
 
 MARK = "splitbrain_simulation"

@@ -387,7 +387,7 @@ class _OwnCalls(Workload):
 
 
 def resolve_for_test(fields: Fields, system: System | None = None, workload: Workload | None = None) -> Test:
-    """Resolve the plan of a cluster that a test drives. Its `nemesis` has the kinds of faults that the test may inject.
+    """Resolve the plan of a cluster that a test drives. Its `nemesis` has the fault types that the test may inject.
 
     Raises:
         PlanError, InfrastructureError: `splitbrain run` would refuse the plan on this machine, or it is simulated.

@@ -14,10 +14,10 @@ from splitbrain.archive.store import default_store
 from splitbrain.base import system_files
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.publishing.keep import begin_run, keep
+from splitbrain.harness.runs.cpu_limit import choose_limit_s, discard_quietly
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored, find_changed_fields
-from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly
 from splitbrain.harness.runs.resolve import Test, require_available, select
 from splitbrain.harness.runs.resolve import resolve as resolve_quietly
 from splitbrain.interfaces.system import System
@@ -104,7 +104,7 @@ def _repeat_in_default_store(test: Test) -> Path:
 
 def _execute_and_keep(test: Test, store: Path) -> FinishedRun:
     directory = begin_run(test, store)
-    finished = execute(test, directory, record="messages", processor_limit_s=choose_limit_s(test.plan))
+    finished = execute(test, directory, record="messages", cpu_limit_s=choose_limit_s(test.plan))
     keep(finished, store)
     return finished.kept_in(directory)
 

@@ -1,4 +1,4 @@
-"""The pytest plug-in: gives a test real servers, or runs it under `@simulate` once for each seed.
+"""The pytest plugin: gives a test real servers, or runs it under `@simulate` once for each seed.
 
 A test with the mark `cluster` receives running servers as the fixture `cluster` (`cluster.py`). When its body has
 ended, the run is judged, and the test fails unless the run is valid.
@@ -138,7 +138,7 @@ def _list_fixtures(plugin: object) -> Iterator[str]:
 
 
 def _parse_count(text: str) -> int:
-    from splitbrain.interfaces import arguments  # not at the top: every start of pytest loads this plug-in
+    from splitbrain.interfaces import arguments  # not at the top: every start of pytest loads this plugin
 
     return arguments.count(text)
 
@@ -201,7 +201,7 @@ def _can_restart(config: pytest.Config) -> bool:
 def judged(request: pytest.FixtureRequest) -> FinishedRun:
     """The finished run of this test's seed. A run outside the simulation is kept in the store, with its logs."""
     from splitbrain.archive.store import default_store
-    from splitbrain.harness.runs import processor_limit
+    from splitbrain.harness.runs import cpu_limit
     from splitbrain.harness.runs.resolve import select
     from splitbrain.harness.testing.plans import allow_if_file, run_plan
 
@@ -209,13 +209,13 @@ def judged(request: pytest.FixtureRequest) -> FinishedRun:
         pytest.fail("The fixture `judged` needs @simulate on the test.", pytrace=False)
     simulation: SimulateArguments = getattr(request.function, MARK)
     fields = {**simulation.fields, "seed": request.param}
-    processor_limit.error_output = request.config.stash[TERMINAL]
+    cpu_limit.error_output = request.config.stash[TERMINAL]
     try:
         if "system" in fields:
             fields["system"] = allow_if_file(fields["system"], request.path.parent)
         selection = select(fields, system=simulation.system, workload=simulation.workload)
         store = None if selection.environment.is_simulated else default_store()
-        with processor_limit.discard_quietly():
+        with cpu_limit.discard_quietly():
             return run_plan(fields, system=simulation.system, workload=simulation.workload, store=store)
     except SplitbrainError as error:
         message = output.escape_multiline(str(error))
@@ -351,8 +351,8 @@ def _format_replay_command(item: pytest.Item) -> str:
 def _shrink(finished: FinishedRun) -> list[str]:
     """Shrink a failing run. Returns the lines for the report, with a listing of the smallest run that still fails."""
     from splitbrain.harness.publishing.counterexamples import list_finished
+    from splitbrain.harness.runs.cpu_limit import discard_quietly
     from splitbrain.harness.runs.execute import execute, scratch_directory
-    from splitbrain.harness.runs.processor_limit import discard_quietly
     from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted
     from splitbrain.harness.shrink.shrinker import shrink_run
 

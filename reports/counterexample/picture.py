@@ -421,7 +421,7 @@ def _place_label(line: _TextRow, bar: _OperationBar) -> None:
 
 
 def _draw_faults(nodes: Sequence[NodeRow], axis: Axis, signs: Signs) -> list[_TextRow]:
-    """Draw a row for each kind of fault that hit these nodes, except those shown in the nodes' own rows."""
+    """Draw a row for each fault type that hit these nodes, except those shown in the nodes' own rows."""
     lines: dict[str, _TextRow] = {}
     for row in nodes:
         for fault in row.troubles:

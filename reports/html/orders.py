@@ -34,7 +34,7 @@ def find_orders(history: History, broken: Collection[Any], *, is_inconclusive: b
 
     Args:
         broken: The keys that the checkers found invalid.
-        is_inconclusive: Whether a checker gave no answer. If so, skip a plug-in's model, which may never return.
+        is_inconclusive: Whether a checker gave no answer. If so, skip a plugin's model, which may never return.
     """
     name = history.header.model
     if not is_model(name) or history.header.order == "session" or len(history.operations) > ROWS_MAX:

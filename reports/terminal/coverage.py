@@ -24,7 +24,7 @@ FIGURES: Final = ("first success", "recovery", "longest outage", "dip")
 
 
 class CoverageLine(NamedTuple):
-    """One kind of fault, with the circumstances that it hit and those that it never hit."""
+    """One fault type, with the circumstances that it hit and those that it never hit."""
 
     kind: str
     struck: str
@@ -40,7 +40,7 @@ class CoverageRow(NamedTuple):
 
 
 def list_coverage_lines(result: Result) -> list[CoverageLine]:
-    """Return one line for each kind of fault."""
+    """Return one line for each fault type."""
     lines = []
     for kind, cells_by_role in _group_by_kind(result.coverage):
         hits = []
@@ -59,7 +59,7 @@ def list_coverage_lines(result: Result) -> list[CoverageLine]:
 
 
 def list_coverage_rows(result: Result) -> list[CoverageRow]:
-    """Return a row for each kind of fault and each role. The columns are PHASES."""
+    """Return a row for each fault type and each role. The columns are PHASES."""
     rows = []
     for kind, cells_by_role in _group_by_kind(result.coverage):
         for role, cells in cells_by_role.items():

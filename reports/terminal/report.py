@@ -29,7 +29,7 @@ from rich.text import Text
 from splitbrain.archive.store import Run, default_store
 from splitbrain.base.plugin_files import add_to_command
 from splitbrain.interfaces.environment_kind import environment_traits
-from splitbrain.interfaces.fail_over import find_fail_over
+from splitbrain.interfaces.failover import find_failover
 from splitbrain.interfaces.upgrades import parse_version
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.nodes import describe_versions
@@ -511,10 +511,10 @@ class _ReportWriter:
         next_steps = [_Suggestion(f"splitbrain show{argument} --web", "the page")]
         if result.outcome == "violation" and not self._counterexample.tried:
             next_steps.append(_Suggestion(add_to_command(f"splitbrain shrink{argument}"), "smaller"))
-        if fail_over := self._find_untried_fail_over():
+        if failover := self._find_untried_failover():
             system = shlex.quote(sanitize(str(result.plan["system"]), limit=100))
             next_steps.append(
-                _Suggestion(add_to_command(f"splitbrain run {system} --nemesis {fail_over}"), "change the leader")
+                _Suggestion(add_to_command(f"splitbrain run {system} --nemesis {failover}"), "change the leader")
             )
 
         if environment_traits(result.plan.get("on")).is_simulated:
@@ -525,14 +525,14 @@ class _ReportWriter:
             repetitions.append(_Suggestion(add_to_command(f"splitbrain check {path}")))
         return self._pack_commands("next", next_steps) + self._pack_commands("again", repetitions)
 
-    def _find_untried_fail_over(self) -> str:
+    def _find_untried_failover(self) -> str:
         """Return the fault without which the system's leader never changes, if a valid run did not have it; else ""."""
         plan = self._result.plan
         if self._result.outcome != "valid" or environment_traits(plan.get("on")).attaches:
             return ""
-        fail_over = find_fail_over(str(plan.get("system")))
+        failover = find_failover(str(plan.get("system")))
         was_tried = any(fault.facts.effect == "fails over" for fault in self._result.faults)
-        return "" if was_tried else fail_over
+        return "" if was_tried else failover
 
     def _pack_commands(self, label: str, suggestions: Sequence[_Suggestion]) -> list[Text]:
         """Put as many commands on each line as fit."""

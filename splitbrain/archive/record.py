@@ -1,6 +1,6 @@
 """One run as the index of a store remembers it.
 
-A finding is a configuration, a kind of fault and a kind of anomaly, never a seed. A night is a date in UTC; the runs of
+A finding is a configuration, a fault type and a kind of anomaly, never a seed. A night is a date in UTC; the runs of
 a batch belong to the date on which it began. A batch that is repeated on that date is another night (`name_night`).
 """
 
@@ -94,7 +94,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         at: When it began: ISO 8601, UTC.
         configuration: What was tested.
         outcome: See `Outcome`.
-        faults: The kinds of faults, sorted; empty for none.
+        faults: The fault types, sorted; empty for none.
         variant: What may differ between the plans of one configuration, such as the version and the load.
         headline: The result in one sentence.
         reason: Why the run proves nothing, if so.
@@ -153,7 +153,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
     @property
     def fault(self) -> str:
-        """All kinds of faults in it: "kill + partition"."""
+        """All fault types in it: "kill + partition"."""
         return name_faults(self.faults)
 
     @property
@@ -190,7 +190,7 @@ def day_of(night: str) -> str:
 
 
 def name_faults(kinds: Iterable[str]) -> str:
-    """Join kinds of faults: "kill + partition"."""
+    """Join fault types: "kill + partition"."""
     return " + ".join(sorted(kinds)) or NO_FAULT
 
 

@@ -2,7 +2,7 @@
 
     store/<system>-<workload>/<utc time>-<id>/
         format  plan.json  history.jsonl  verdict.json  counterexample.json  report.html  junit.xml  log.jsonl  nodes/<node>/…
-        faults.json (what each kind of fault does)
+        faults.json (what each fault type does)
         certificates/  product.json (version and image of a product)  clients.log (what client libraries logged)
     store/<system>-<workload>/latest and store/latest link to the newest.
 

@@ -131,7 +131,7 @@ class _Failures:
 
 @dataclass
 class _RunSeries:
-    """The runs of one configuration under one kind of fault; nights are numbered."""
+    """The runs of one configuration under one fault type; nights are numbered."""
 
     runs: dict[int, list[Record]] = field(default_factory=dict)
     failures: dict[str, dict[bool, _Failures]] = field(default_factory=dict)

@@ -1,1 +1,1 @@
-"""What every other part builds on: errors, the clock, output, processes and the registry of plug-ins."""
+"""What every other part builds on: errors, the clock, output, processes and the registry of plugins."""

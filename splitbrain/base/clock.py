@@ -26,6 +26,6 @@ def sleep_s(seconds: float) -> None:
     time.sleep(seconds)
 
 
-def processor_ns() -> int:
-    """Return the processor time of this process in nanoseconds. It does not depend on the load of the machine."""
+def cpu_ns() -> int:
+    """Return the CPU time of this process in nanoseconds. It does not depend on the load of the machine."""
     return time.process_time_ns()

@@ -24,7 +24,7 @@ from typing import Final, TypeVar
 from splitbrain.base import clock
 
 now_ns: Callable[[], int] = clock.monotonic_ns
-"""The clock of deadlines and of the checkers' budgets. Tests replace it with processor time."""
+"""The clock of deadlines and of the checkers' budgets. Tests replace it with CPU time."""
 ITEMS_PER_CHECKPOINT: Final = 1024
 OVERTIME_S: Final = 1.0
 

@@ -1,6 +1,6 @@
 """Makes standard output and standard error safe to print anything to.
 
-Histories, file names, plug-ins and remote machines decide part of what is printed, and a terminal obeys the escape
+Histories, file names, plugins and remote machines decide part of what is printed, and a terminal obeys the escape
 sequences in it. So all text goes through an `Output`, which escapes control and invisible characters, and redacts
 secrets.
 

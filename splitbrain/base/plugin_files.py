@@ -1,4 +1,4 @@
-"""Loads plug-ins from the Python files that `--plugin` or the variable SPLITBRAIN_PLUGINS names.
+"""Loads plugins from the Python files that `--plugin` or the variable SPLITBRAIN_PLUGINS names.
 
 A file has a dict for each group of the registry that it adds to, named as the group in capitals:
 
@@ -39,7 +39,7 @@ def using(files: Sequence[str]) -> Iterator[None]:
     paths = [str(file.absolute()) for file in [*list_files(), *map(Path, files)]]
     for path in paths:
         if os.pathsep in path:
-            raise PlanError(f"The path of a plug-in file cannot contain {os.pathsep!r}: {path}.")
+            raise PlanError(f"The path of a plugin file cannot contain {os.pathsep!r}: {path}.")
     if paths:
         os.environ[VARIABLE] = os.pathsep.join(paths)
     try:
@@ -66,7 +66,7 @@ def add_to_command(command: str) -> str:
 
 
 def locate_error(error: BaseException) -> str:
-    """Return the last line of a plug-in file in an error's traceback, as in "mine.py, line 7"; "" if there is none."""
+    """Return the last line of a plugin file in an error's traceback, as in "mine.py, line 7"; "" if there is none."""
     files = list_files()
     place = ""
     for frame, line in traceback.walk_tb(error.__traceback__):
@@ -94,7 +94,7 @@ def _load(file: Path) -> ModuleType:
     if name in sys.modules:  # also while it is being executed, so that the file itself may use the registry
         return sys.modules[name]
     if not os.path.isfile(file):  # noqa: PTH113 - Path raises for a name that is too long
-        raise PlanError(f"There is no plug-in file {file}.")
+        raise PlanError(f"There is no plugin file {file}.")
 
     module = ModuleType(name)
     module.__file__ = str(file)

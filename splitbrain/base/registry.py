@@ -1,6 +1,6 @@
-"""Finds plug-ins by name. Each of the `GROUPS`, such as systems, workloads and faults, is a group of entry points.
+"""Finds plugins by name. Each of the `GROUPS`, such as systems, workloads and faults, is a group of entry points.
 
-A plug-in is a file that the user names (see `plugin_files`), or one line in the metadata of an installed package:
+A plugin is a file that the user names (see `plugin_files`), or one line in the metadata of an installed package:
 
     [project.entry-points."splitbrain.workloads"]
     bank = "my_package.bank:WORKLOAD"
@@ -52,7 +52,7 @@ def names(group: str) -> list[str]:
 
 
 def load(group: str, name: str) -> Any:
-    """Import and return the plug-in of that name. A system may also be a Python file: see `system_files`.
+    """Import and return the plugin of that name. A system may also be a Python file: see `system_files`.
 
     Raises:
         PlanError: It is not registered, its module cannot be imported, or a product does not have the version that
@@ -77,7 +77,7 @@ def load(group: str, name: str) -> Any:
     entry = entries[name]
     try:
         return entry.load()
-    except (Exception, SystemExit) as error:  # a plug-in runs code of its own when it is imported
+    except (Exception, SystemExit) as error:  # a plugin runs code of its own when it is imported
         raise PluginImportError(f"The {noun} {name!r} {_describe_import_error(entry, error)}.") from error
 
 
@@ -105,7 +105,7 @@ def advise_on_name(group: str, name: str) -> str:
 
 
 def check_files() -> None:
-    """Load the user's plug-in files, so that a mistake in one is reported before anything starts.
+    """Load the user's plugin files, so that a mistake in one is reported before anything starts.
 
     Raises:
         PlanError: A file cannot be loaded, adds nothing, or uses a name that is taken.
@@ -113,13 +113,13 @@ def check_files() -> None:
     for file in plugin_files.list_files():
         if not any(plugin_files.read_group(file, group) for group in GROUPS):
             tables = ", ".join(group.upper() for group in GROUPS)
-            raise PlanError(f"{file} adds nothing. A plug-in file defines at least one of the dicts {tables}.")
+            raise PlanError(f"{file} adds nothing. A plugin file defines at least one of the dicts {tables}.")
     for group in GROUPS:
         _read_files(group)
 
 
 def summary(plugin: object) -> str:
-    """Return a plug-in's `summary`, else the first paragraph of its docstring, on one line; "" if it has neither."""
+    """Return a plugin's `summary`, else the first paragraph of its docstring, on one line; "" if it has neither."""
     text = getattr(plugin, "summary", "")
     if not isinstance(text, str) or not text:
         docstring = inspect.getdoc(plugin) or ""
@@ -131,7 +131,7 @@ def summary(plugin: object) -> str:
 
 
 def _read_files(group: str) -> dict[str, Any]:
-    """Return what the user's plug-in files add to a group, by name."""
+    """Return what the user's plugin files add to a group, by name."""
     plugins: dict[str, Any] = {}
     for file in plugin_files.list_files():
         for name, plugin in plugin_files.read_group(file, group).items():

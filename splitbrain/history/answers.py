@@ -64,7 +64,7 @@ class AnswerCheck:
         problem = self._check.describe_problem("ok", f, op.value)
         if problem:
             return problem
-        if self._model not in MODELS:  # the functions of a plug-in's model may mean anything
+        if self._model not in MODELS:  # the functions of a plugin's model may mean anything
             return ""
         return self._describe_other_result(f, asked, op)
 

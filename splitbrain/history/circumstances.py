@@ -12,7 +12,7 @@ The phase is the first of these that applies:
     recovering    another fault was lifted less than RECOVERING_S ago
     steady        none of these
 
-A circumstance is (kind of fault, role, phase). A fault counts once for each role that it hit, and only if it is proven.
+A circumstance is (fault type, role, phase). A fault counts once for each role that it hit, and only if it is proven.
 
 Limits: this is what the reachable nodes reported just before the fault took effect. Only systems with
 their own `System.cluster_status` have the phase "catching up".
@@ -43,7 +43,7 @@ CATCHING_UP_MS: Final = 250
 RECOVERING_S: Final = 2.0
 
 Circumstance = tuple[str, str, str]
-"""(fault kind, role of the target, phase)."""
+"""(fault type, role of the target, phase)."""
 
 
 @dataclass(frozen=True)

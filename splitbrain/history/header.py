@@ -35,7 +35,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
         final_reads: "guessed" if the reads marked `final?` are only the last ones of a run that may have been cut off.
             Then they can show that the nodes converged, but not that they failed to.
         expected: The verdict that the file's author expects. Checkers ignore it.
-        fault_kinds: What each kind of fault in the history does. A run keeps this in `faults.json` instead.
+        fault_kinds: What each fault type in the history does. A run keeps this in `faults.json` instead.
         initial_unknown: Whether each object may start with any value of its own. Then `initial` is not used.
         truncated: A sentence if the file was converted from one that was cut off; see `History.truncated`.
     """

@@ -475,7 +475,7 @@ _INITIAL: Final[Mapping[str, ValueRule]] = {
 
 
 def find_functions(model: str) -> Functions:
-    """Return the functions of a built-in or plug-in model. An empty result allows any function."""
+    """Return the functions of a built-in or plugin model. An empty result allows any function."""
     if not model:
         return {}
     if model in MODELS:

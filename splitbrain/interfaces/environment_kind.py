@@ -92,7 +92,7 @@ class Environment:
         return False
 
     def choose_options_for_faults(self) -> Mapping[str, Setting]:
-        """Return the options with which a system gets the most kinds of faults here. Hunts start from them."""
+        """Return the options with which a system gets the most fault types here. Hunts start from them."""
         return {}
 
     def preflight(self, system: System) -> None:
@@ -194,7 +194,7 @@ def find_environment(name: str) -> EnvironmentKind:
 
 
 def environment_traits(name: object) -> EnvironmentKind:
-    """Like `find_environment`, but an unknown name gets the defaults: a stored run may come from another plug-in."""
+    """Like `find_environment`, but an unknown name gets the defaults: a stored run may come from another plugin."""
     if isinstance(name, str) and name in registry.names("environments"):
         return find_environment(name)
     return EnvironmentKind(summary="", implementation="builtins:object")
@@ -203,7 +203,7 @@ def environment_traits(name: object) -> EnvironmentKind:
 def all_environments() -> dict[str, EnvironmentKind]:
     """Return the installed environments by name. Simulated ones come first, because they work on every machine.
 
-    A plug-in that cannot be loaded is left out, so that the others still work. `splitbrain list environments` says why.
+    A plugin that cannot be loaded is left out, so that the others still work. `splitbrain list environments` says why.
     """
     kinds = {}
     for name in registry.names("environments"):

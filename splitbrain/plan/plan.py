@@ -71,7 +71,7 @@ class Service(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=T
 
 
 class OwnFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True, omit_defaults=True):
-    """A kind of fault that shell commands inject and lift (`runs/own_faults.py`).
+    """A fault type that shell commands inject and lift (`runs/own_faults.py`).
 
     Attributes:
         inject, lift: The commands. They run on this machine, and may have placeholders such as {node}.
@@ -110,7 +110,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         time_limit_s: The length of the main phase.
         op_timeout_s: A patient client's deadline for one operation.
         seed: Decides every random choice. On `sim`, it decides the whole run.
-        nemesis: The kinds of faults to inject; each happens at least once. Empty for a run without faults.
+        nemesis: The fault types to inject; each happens at least once. Empty for a run without faults.
         target: The nodes that faults aim at: one, minority, majority, leader, followers, all, none, random, or n1,n2.
             With a suffix, as in leader:sentinel, process faults hit only that program of these nodes.
         partition: The shape of partitions: halves, random-halves, isolate, blocks, majorities-ring, bridge, one-way,
@@ -128,7 +128,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         level: The isolation level at which transactions are checked. `resolve` derives it from `check`, or else from
             the system's guarantee table. Empty for strict serializability.
         faults: An explicit list of faults, instead of random ones. It overwrites `nemesis` with their kinds.
-        own_faults: Kinds of faults that the user's commands inject, by name. Unset, it is no part of the digest.
+        own_faults: Fault types that the user's commands inject, by name. Unset, it is no part of the digest.
         operations: An explicit list of client operations, including final reads, instead of the workload's.
         stop_on_violation: Whether the main phase ends when a checker finds a violation in the history so far.
         watch_files: Whether to count the servers' file calls by phase, even without crash points.
@@ -357,7 +357,7 @@ def _describe_error(error: str) -> str:
     if wrong_type is not None:
         expected, actual, field = wrong_type.groups()
         if actual == "str" and re.fullmatch(r"faults(\[\d+\])?", field):  # as in `--nemesis kill`
-            return "the field 'faults' lists single faults with their times. Name kinds of faults in 'nemesis'."
+            return "the field 'faults' lists single faults with their times. Name fault types in 'nemesis'."
         return f"the field {field!r} must be {expected}, not {actual}."
     own_field = re.fullmatch(r"Object (contains unknown|missing required) field `(.+?)` - at `\$\.own_faults.*`", error)
     if own_field is not None:

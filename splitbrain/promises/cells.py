@@ -31,7 +31,7 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         workload: The name of the workload.
         configuration: The value of every dimension.
-        faults: The fault kinds, sorted.
+        faults: The fault types, sorted.
         promises: What the system promises for each guarantee that the workload checks.
     """
 

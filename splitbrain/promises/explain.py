@@ -70,9 +70,9 @@ class RunPromises:
         return {implied for name in self.table.guarantees for implied in list_implied(name)}
 
     def match_faults(self, kinds: Mapping[str, FaultFacts]) -> Faults:
-        """Return the names by which the table knows these kinds of faults. The other methods take such names.
+        """Return the names by which the table knows these fault types. The other methods take such names.
 
-        A kind that the table does not mention counts as those that do the same: `stop` as `kill`, and a plug-in's
+        A kind that the table does not mention counts as those that do the same: `stop` as `kill`, and a plugin's
         fault that loses unsynced data as `power`. If there is none, it counts as all that it can amount to, such as
         `loss` as `partition`. Otherwise it keeps its name.
         """

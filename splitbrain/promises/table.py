@@ -29,7 +29,7 @@ FAULTS: Final = ("", "partition", "kill", "pause", "partition+kill+pause")
 Configuration = Mapping[str, Setting]
 """The value of each option that matters to a table, by name."""
 Faults = frozenset[str]
-"""The kinds of faults that may occur; empty for a run without faults."""
+"""The fault types that may occur; empty for a run without faults."""
 
 
 class Promise(msgspec.Struct, frozen=True):
@@ -45,7 +45,7 @@ class Break:
     Args:
         guarantees: Their names, separated by spaces.
         reason: Why, as the rest of a sentence: "with --read serializable, …".
-        faults: Kinds of fault that can cause it, separated by spaces; "" if none is needed. "pause+power" needs both.
+        faults: Fault types that can cause it, separated by spaces; "" if none is needed. "pause+power" needs both.
         anomalies: The kinds of anomalies that it explains, separated by spaces. By default, those whose cause is a
             stale read or something missing at the end; and if it gives up durability, also a lost write.
         needs_replicas: Whether a cluster of one node is free of it.
@@ -99,7 +99,7 @@ class PromiseTable:
     Args:
         dimensions: The options that matter, each with its values, safest first.
         breaks: What is not promised.
-        faults: Kinds of fault to run, alone and together ("partition+kill"), beside the usual ones and those
+        faults: Fault types to run, alone and together ("partition+kill"), beside the usual ones and those
             that a break names.
         workloads: The workloads that test the guarantees.
         guarantees: What the system promises. Each is named after the checker that judges it.
@@ -142,7 +142,7 @@ class PromiseTable:
 
         Args:
             choices: The allowed values of each of the system's options.
-            kinds: The kinds of faults that can be injected.
+            kinds: The fault types that can be injected.
         """
         dimensions = {}
         for name, values in self.dimensions.items():

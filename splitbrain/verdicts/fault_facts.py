@@ -1,7 +1,7 @@
-"""What a kind of fault does, as far as checkers and reports need to know it. They know no fault by its name.
+"""What a fault type does, as far as checkers and reports need to know it. They know no fault by its name.
 
 A `FaultKind` declares these facts. A run writes those of its kinds to `faults.json`, so that it can be judged and shown
-where its plug-ins are missing:
+where its plugins are missing:
 
     {"bitrot": {"summary": "flip bits in files", "effect": "kills", "damage": "permanent"}}
 
@@ -65,7 +65,7 @@ USUAL_VERBS: Final[Mapping[Effect, Verbs]] = {
 
 
 class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What a kind of fault does.
+    """What a fault type does.
 
     Attributes:
         summary: The same in a few words.

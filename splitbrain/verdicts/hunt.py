@@ -103,7 +103,7 @@ class HuntValue(msgspec.Struct, kw_only=True):
 
 
 class HuntRow(msgspec.Struct, frozen=True, kw_only=True):
-    """An episode or a kind of fault, a condition under episodes, or a crash point.
+    """An episode or a fault type, a condition under episodes, or a crash point.
 
     Attributes:
         name: As plans name it.
@@ -159,7 +159,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         learned: What the hunt found out about the system, as sentences.
         columns, rows: The grid of what was tried.
         values: Everything but faults that rounds could draw, including the columns.
-        faults_noun: What the rows of faults are: "episodes" or "kinds of faults"; "" if there is no list to try.
+        faults_noun: What the rows of faults are: "episodes" or "fault types"; "" if there is no list to try.
         blind_spots: The classes of bugs that it could not show, and how to get them, as sentences.
         problems: Why rounds proved nothing.
         repeated: How many simulated rounds ran twice, to check that they are deterministic.
@@ -221,7 +221,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def fault_rows(self) -> list[HuntRow]:
-        """The rows of episodes or kinds of faults."""
+        """The rows of episodes or fault types."""
         return [row for row in self.rows if row.group == "faults"]
 
     @property

@@ -66,7 +66,7 @@ class BugSetting:
 
 
 _FAST_FAILOVER = (("heartbeat_ms", 20), ("election_timeout_ms", 100), ("wait_ms", 300))
-"""Fail-over in a fraction of a second, so that a short run sees several."""
+"""Failover in a fraction of a second, so that a short run sees several."""
 _LEASE = (("read", "lease"), ("lease", "monotonic"), ("lease_ms", 400))
 """Leases that are longer than an election takes."""
 _AUTOPILOT = (("autopilot_ms", 60),)
@@ -217,7 +217,7 @@ _ALL_BUGS = (
     Bug(
         name="divergent-tail-kept",
         safeguard="A follower whose log disagrees with the leader's keeps its own entries.",
-        made_by="Apache Kafka: replicas diverged after fail-over, truncating by high watermark only (KIP-101, 2016)",
+        made_by="Apache Kafka: replicas diverged after failover, truncating by high watermark only (KIP-101, 2016)",
         setting="sessions, leader cut off",
     ),
     Bug(

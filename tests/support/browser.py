@@ -89,7 +89,7 @@ class WatchedPage:
         pytest.fail(f"never came true: {expression}")
 
     def stopwatch(self) -> Callable[[], float]:
-        """Return a function that reads the processor time of the page's main thread, in milliseconds."""
+        """Return a function that reads the CPU time of the page's main thread, in milliseconds."""
         session = self.page.context.new_cdp_session(self.page)
         session.send("Performance.enable", {"timeDomain": "threadTicks"})
 

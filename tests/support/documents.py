@@ -5,7 +5,7 @@ A line of a fenced block that begins with `$ splitbrain` is a command. A comment
     exits N        the exit code that it should have; 0 by default
     docker         it needs a Docker engine
     real time      it starts servers on this machine
-    with tickets   it needs the plug-in of examples/tickets
+    with tickets   it needs the plugin of examples/tickets
 
 Anything else in the comment is for the reader. The commands of one page build on each other, in order.
 """

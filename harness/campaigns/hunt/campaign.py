@@ -68,7 +68,7 @@ DEFAULT_LIMIT_S: Final = 300.0
 OWN_SERVER_JOBS: Final = 2
 """How many rounds of the user's own server run at once from the start, if each node has a directory of its own."""
 JOBS_PER_CORE: Final = 3
-"""A round that waits for a recovery or for a stuck replica takes a place, but hardly any processor time."""
+"""A round that waits for a recovery or for a stuck replica takes a place, but hardly any CPU time."""
 REAL_JOBS_MAX: Final = 8
 LAG: Final = 256
 """How many simulated rounds may begin before the result of an earlier one is needed."""

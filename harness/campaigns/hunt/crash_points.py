@@ -101,7 +101,7 @@ class Crash:
 
 
 def weigh_crashes(point: Point, kinds: Collection[str]) -> dict[Crash, float]:
-    """Return the weight of each way to crash at a point, with these kinds of faults."""
+    """Return the weight of each way to crash at a point, with these fault types."""
     shares = SYNC_WEIGHTS if point.event == "sync" else CRASH_WEIGHTS
     phase = "" if point.phase == SERVING else point.phase  # a call of a serving node is as good in any other phase
     weights = {}

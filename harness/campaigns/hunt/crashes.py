@@ -86,7 +86,7 @@ class CrashDraws:
         spares_majority: Whether only one node may be down at a time. Rounds with crashes then have no episodes.
 
     Attributes:
-        kinds: The kinds of faults that may strike at a crash point; empty if the hunt has no crash points.
+        kinds: The fault types that may strike at a crash point; empty if the hunt has no crash points.
         catalog: The crash points that rounds have seen.
         is_tracer_harmful: Whether the servers fail when they are traced.
     """

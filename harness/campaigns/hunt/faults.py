@@ -1,6 +1,6 @@
 """Draws the faults of a round of a hunt: a few episodes, and the conditions under which they happen.
 
-Every kind of fault that the environment or the system has is drawn, and its facts say how. Most kinds are part of an
+Every fault type that the environment or the system has is drawn, and its facts say how. Most kinds are part of an
 episode, or are an episode of their own. But a slow link, a wrong clock or a failing disk does little by itself. Such a
 *condition* begins in the second half of a round, and lies under whichever episodes come then:
 
@@ -61,7 +61,7 @@ RESTART_AT: Final = 0.92
 
 
 def choose_kinds(test: Test, user_fields: Collection[str], *, uses_episodes: bool) -> tuple[str, ...]:
-    """Choose the kinds of faults for a user who has named none: all that this test can get without lasting harm."""
+    """Choose the fault types for a user who has named none: all that this test can get without lasting harm."""
     kinds = []
     for name, reason in _find_obstacles(test).items():
         kind = find_fault(name)
@@ -77,7 +77,7 @@ def choose_kinds(test: Test, user_fields: Collection[str], *, uses_episodes: boo
 
 
 def describe_missing_kinds(test: Test) -> list[str]:
-    """Name the kinds of faults that a test's plan does not have, with a sentence for each reason."""
+    """Name the fault types that a test's plan does not have, with a sentence for each reason."""
     by_reason = defaultdict(list)
     kinds = set(test.plan.nemesis).union(*(find_episode(name).kinds for name in test.plan.episodes))
     for name, reason in _find_obstacles(test).items():
@@ -87,7 +87,7 @@ def describe_missing_kinds(test: Test) -> list[str]:
 
 
 def _find_obstacles(test: Test) -> dict[str, str]:
-    """Say for each kind of fault that suits a test's system and size why it cannot be injected; "" if it can."""
+    """Say for each fault type that suits a test's system and size why it cannot be injected; "" if it can."""
     environment = test.build_environment()
     of_system = system_faults(test.system)
     lacking = environment.lacking(test.plan.options) if isinstance(environment, Tunable) else {}
@@ -108,14 +108,14 @@ class FaultDraws:
     """The faults that the rounds of a hunt may have.
 
     Attributes:
-        uses_episodes: Whether rounds draw episodes and conditions. If not, they draw kinds of faults for `nemesis`.
-        names: The episodes or kinds of faults that rounds draw from, the most productive first.
-        conditions: The kinds of faults that lie under episodes.
+        uses_episodes: Whether rounds draw episodes and conditions. If not, they draw fault types for `nemesis`.
+        names: The episodes or fault types that rounds draw from, the most productive first.
+        conditions: The fault types that lie under episodes.
         ignores_promises: Whether all faults count as promised, because none is. Servers must still not crash.
     """
 
     def __init__(self, test: Test, *, may_use_episodes: bool) -> None:
-        """Take the user's test, whose plan names all kinds of faults that rounds may have."""
+        """Take the user's test, whose plan names all fault types that rounds may have."""
         plan = test.plan
         self._is_listed = bool(plan.episodes) or plan.faults is not None
         self._attaches = test.environment.attaches
@@ -175,7 +175,7 @@ class FaultDraws:
         return [name for name in names if name in feasible]
 
     def find_kinds(self, names: Collection[str]) -> frozenset[str]:
-        """Return the kinds of faults that some of the `names` or `conditions` inject."""
+        """Return the fault types that some of the `names` or `conditions` inject."""
         if self.uses_episodes:
             return frozenset(kind for name in names for kind in self._find_episode(name).kinds)
         return frozenset(names) - {NO_FAULTS}
@@ -185,7 +185,7 @@ class FaultDraws:
         return self.uses_episodes and any(self._find_episode(name).causes == CATCH_UP for name in names)
 
     def is_promised(self, test: Test, kinds: Collection[str]) -> bool:
-        """Whether a test promises anything under these kinds of faults together."""
+        """Whether a test promises anything under these fault types together."""
         if self.ignores_promises:
             return True
         plan = test.plan
@@ -300,7 +300,7 @@ class FaultDraws:
         """What `names` are, in the plural; "" if rounds have no faults."""
         if self.names == [NO_FAULTS]:
             return ""
-        return "episodes" if self.uses_episodes else "kinds of faults"
+        return "episodes" if self.uses_episodes else "fault types"
 
     def explain(self, name: str) -> tuple[str, str]:
         """Return what reports call one of the `names` or `conditions`, and a sentence about what happens."""
@@ -315,7 +315,7 @@ class FaultDraws:
 
 
 def needs_tracer(kinds: Collection[str]) -> bool:
-    """Whether one of these kinds of faults traces the servers. A process can have only one tracer."""
+    """Whether one of these fault types traces the servers. A process can have only one tracer."""
     return any(TRACER in find_fault(kind).uses for kind in kinds)
 
 

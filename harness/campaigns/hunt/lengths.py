@@ -12,7 +12,7 @@ from splitbrain.harness.faults.schedule.episodes import ELECTION_S_MIN
 from splitbrain.history.profile import Profile
 
 FAULTS_PER_ROUND: Final = (3, 4)
-"""How many episodes or kinds of faults a round has, in turn, if it is long enough."""
+"""How many episodes or fault types a round has, in turn, if it is long enough."""
 MORE_ON_REAL_NODES: Final = 1
 """A real round has more, because it takes seconds to set up and to tear down. Its faults also take time to inject."""
 ELECTIONS_PER_EPISODE: Final = 6
@@ -39,7 +39,7 @@ def choose_length_s(profile: Profile, elect_s: float, *, is_long: bool) -> float
 
 
 def count_faults(profile: Profile, round_number: int, length_s: float, *, is_long: bool) -> int:
-    """Return how many episodes or kinds of faults a round gets: the usual number, if they fit."""
+    """Return how many episodes or fault types a round gets: the usual number, if they fit."""
     usual = FAULTS_PER_ROUND[round_number % len(FAULTS_PER_ROUND)] + (MORE_ON_REAL_NODES if is_long else 0)
     fitting = math.ceil(length_s / _estimate_episode_s(profile))
     return min(usual, fitting)

@@ -42,7 +42,7 @@ def find_signs(finished: FinishedRun) -> frozenset[str]:
     signs = {f"log: {mask_line(line)}" for line in _read_log_lines(finished)}
     signs.update(f"file: {operation.event} {operation.file}" for operation in finished.file_operations)
     if finished.history is not None:
-        # The kind of fault is left out: that it was drawn is no news.
+        # The fault type is left out: that it was drawn is no news.
         hits = count_hits(fault_windows(finished.history.events))
         signs.update(f"state: {role} {phase}" for _, role, phase in hits)
     return frozenset(signs)

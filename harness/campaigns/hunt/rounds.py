@@ -51,7 +51,7 @@ class Draw:
     """What a round tries.
 
     Attributes:
-        faults: The names of its episodes, or of its kinds of faults.
+        faults: The names of its episodes, or of its fault types.
         conditions: The kinds of the faults that lie under its episodes.
         crashes: Its crash points, in words.
         settings: The values of the server's settings.
@@ -140,7 +140,7 @@ class RoundFacts:
 
     Attributes:
         broken: The anomalies that break a promise, the most severe kind first.
-        happened: The episodes, kinds of faults and crash points that took effect, named as the rows of the grid.
+        happened: The episodes, fault types and crash points that took effect, named as the rows of the grid.
         unfinished: Its last episode, which its end may have cut short; "" if that had come before, or there was none.
         crashes: The crashes at crash points that took effect, in words.
         states: The states that it reached (`states.py`).

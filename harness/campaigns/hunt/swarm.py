@@ -62,7 +62,7 @@ FAULT_TUNING_FIELDS: Final = frozenset({"faults", "target", "partition", "interv
 
 
 def _choose_options_for_faults(test: Test, fields: Fields) -> dict[str, Setting]:
-    """Return the environment's options that allow more kinds of faults, except those that the user has set."""
+    """Return the environment's options that allow more fault types, except those that the user has set."""
     typed = unprefix_options(fields.get("options", {}), test.plan.on)
     chosen = {}
     for name, value in test.build_environment().choose_options_for_faults().items():
@@ -89,10 +89,10 @@ class Swarm:
     The same calls in the same order give the same plans.
 
     Attributes:
-        test: What the user described, with all kinds of faults that rounds may have.
+        test: What the user described, with all fault types that rounds may have.
         plan: Its plan, with the choices in its commands still open.
         profile: The pace of the system, as far as it is known.
-        faults: The episodes, conditions or kinds of faults that rounds draw from.
+        faults: The episodes, conditions or fault types that rounds draw from.
     """
 
     def __init__(self, fields: Fields, base_image: str | None = None) -> None:
@@ -297,7 +297,7 @@ class Swarm:
         return faults
 
     def _may_restart_all(self, test: Test, kinds: Collection[str]) -> bool:
-        """Whether a real round with these kinds of faults still has a promise to test if all its nodes are killed."""
+        """Whether a real round with these fault types still has a promise to test if all its nodes are killed."""
         may_kill = "kill" in test.plan.nemesis and may_kill_all(test) and not test.environment.is_simulated
         return may_kill and self.faults.is_promised(test, {*kinds, "kill"})
 

@@ -87,7 +87,7 @@ def list_rows(system_name: str, on: str) -> list[Cell]:
 
 
 def _find_fault_kinds(system: System, environment: Environment) -> set[str]:
-    """Return the kinds of faults that can be injected into this system in this environment."""
+    """Return the fault types that can be injected into this system in this environment."""
     lacking = environment.lacking({}) if isinstance(environment, Tunable) else {}
     offered = environment.faults | system_faults(system)
     return {name for name, kind in usable_faults().items() if kind.needs <= offered and name not in lacking}

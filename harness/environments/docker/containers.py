@@ -46,7 +46,7 @@ MEBIBYTE: Final = 1 << 20
 CAPABILITIES: Final = ("NET_ADMIN", "SYS_PTRACE")
 """NET_ADMIN is for the packet filter, SYS_PTRACE for injecting clock and fsync faults into the server."""
 HELPER_CPU_SHARES: Final = 16 * 1024
-"""A container usually has 1024. Ours needs little processor time, but faults and traced servers wait for it."""
+"""A container usually has 1024. Ours needs little CPU time, but faults and traced servers wait for it."""
 SPARE_DATA_DIRECTORY: Final = "/splitbrain-data"
 LOG_ROTATION: Final = {"max-size": "64m", "max-file": "1"}
 

@@ -47,7 +47,7 @@ from typing import NamedTuple
 AGE_S_MAX = 5.0
 """ext4 commits its journal this often. XFS and Btrfs wait 30 s."""
 POLL_S = 0.02
-PROCESSOR_SHARE_MAX = 0.05
+CPU_SHARE_MAX = 0.05
 LISTINGS_MAX = 16
 OLDEST_SHARE = 0.6
 """How often a directory loses all that it may lose."""
@@ -408,7 +408,7 @@ class Watcher:
             began_s = time.process_time()
             self._read_syncs()  # before the look, so that every listing that stays was made after the last sync began
             self.directories.look()
-            pause_s = max(POLL_S, (time.process_time() - began_s) / PROCESSOR_SHARE_MAX)
+            pause_s = max(POLL_S, (time.process_time() - began_s) / CPU_SHARE_MAX)
         self._read_syncs()
         if not self.directories.look_last():
             return False  # and sync nothing: ext4 would commit the sizes of appends, which could then not be cut

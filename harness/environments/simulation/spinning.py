@@ -1,7 +1,7 @@
 """Ends a run whose servers keep computing while the virtual clock hardly moves.
 
 The cause is a loop that never awaits, or a storm of messages. A timer of the operating system interrupts the
-simulation every TICK_S of processor time, and checks whose code is running. Only the servers' time counts, because
+simulation every TICK_S of CPU time, and checks whose code is running. Only the servers' time counts, because
 the harness may take long to process a long history.
 
 Limits: only the main thread can handle signals, and not while it is inside C code. A server that catches BaseException
@@ -68,5 +68,5 @@ class SpinError(SimulationError):
     def __init__(self, node: str, line: str, now_ns: int) -> None:
         super().__init__(
             f"The server of {node} spins ({line}): at {now_ns / 1e9:.3f} s, the simulated clock has hardly moved for"
-            f" {SPIN_S:g} processor seconds. Look for a loop that never sleeps."
+            f" {SPIN_S:g} CPU seconds. Look for a loop that never sleeps."
         )

@@ -1,13 +1,13 @@
 """Represents a run's faults and operations as plain lists, so that a run can be edited and repeated.
 
-- `sampling`   turns a plan that names kinds of faults into a list of faults
+- `sampling`   turns a plan that names fault types into a list of faults
 - `episodes`   the table of short chains of aimed faults, from which the default run and hunts draw
 - `validation` checks the lists before the run
 - `script`     the generator that executes a list of faults
 - `pacing`     measures how fast the system elects and recovers, which episodes wait for
 - `operations` the generator that executes a list of client operations
 - `triggers`   counts events of nodes and clients, and fires triggers
-- `overtime`   extends the main phase until every kind of fault has happened
+- `overtime`   extends the main phase until every fault type has happened
 - `recording`  turns a finished run back into lists
 
 The list elements are defined in `plan/script.py`. Each fault carries its own seed and target, so removing one does

@@ -139,7 +139,7 @@ class Episode:
 
 
 EPISODES: Final[dict[str, Episode]] = {}
-"""By name. `find_episode` also has one for every other kind of fault."""
+"""By name. `find_episode` also has one for every other fault type."""
 
 
 def _episode(
@@ -546,10 +546,10 @@ def find_episode(name: str) -> Episode:
 
 
 def list_feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_roles: bool = False) -> list[str]:
-    """List the episodes that a correct system survives, and that need only these kinds of faults.
+    """List the episodes that a correct system survives, and that need only these fault types.
 
     Args:
-        kinds: The kinds of faults that may happen.
+        kinds: The fault types that may happen.
         nodes: The size of the cluster.
         keeps_data: Whether a node is meant to have its data after a restart.
         has_roles: Whether the nodes are services with roles, and not replicas.

@@ -1,4 +1,4 @@
-"""Extends the main phase until every kind of fault has happened, if faults take longer than planned.
+"""Extends the main phase until every fault type has happened, if faults take longer than planned.
 
     time limit 15 s, on containers that start slowly:
 
@@ -29,7 +29,7 @@ from splitbrain.history.upgrades import UPGRADE_OVER
 
 
 class WithOvertime(msgspec.Struct, frozen=True):
-    """A time limit that restarts once if some kinds of faults have not happened yet, or one is being injected.
+    """A time limit that restarts once if some fault types have not happened yet, or one is being injected.
 
     Attributes:
         limited: The generator of client operations and faults, with its time limit.

@@ -1,4 +1,4 @@
-"""Turns a plan that names kinds of faults into a list of faults, before the run starts.
+"""Turns a plan that names fault types into a list of faults, before the run starts.
 
 Pauses and durations vary between 0.5 and 1.5 times their mean, so that faults do not synchronize with the system's
 timers. By default one fault is active at a time. With `combine`, each kind has its own schedule, and faults may

@@ -212,7 +212,7 @@ def check_triggers(faults: Sequence[PlannedFault], events: Mapping[str, str], ob
 
 
 def _check_phase_of_fault(phase: str, index: int) -> None:
-    """Raise PlanError unless a kind of fault is this phase. `index` is that of the fault which waits for it."""
+    """Raise PlanError unless a fault type is this phase. `index` is that of the fault which waits for it."""
     phases = [name for name, kind in usable_faults().items() if kind.is_phase]
     if phase not in phases:
         suggestion = suggest_name(phase, [*PHASES, *phases])

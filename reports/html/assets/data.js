@@ -264,7 +264,7 @@ function visitRows(model, from, to, visit) {
 /** Whether a fault is active at some time between two moments. One that was never lifted has no `stop`. */
 const isActiveBetween = (fault, from, to) => fault.start <= to && (fault.stop ?? Infinity) >= from;
 
-/** The kinds of faults in the run, each once. */
+/** The fault types in the run, each once. */
 const listFaultKinds = (model) => [...new Set(model.faults.map((fault) => fault.kind))];
 
 /** An operation's result and session. In these columns, 0 means the same as its argument or its process. */

@@ -68,7 +68,7 @@ def translate(events: list[WrittenEvent]) -> list[WrittenEvent]:
 
 
 def list_facts(events: Sequence[WrittenEvent]) -> dict[str, FaultFacts]:
-    """Return the facts of Jepsen's kinds of faults that occur in these translated events."""
+    """Return the facts of Jepsen's fault types that occur in these translated events."""
     functions = {event.f for event in events if not event.is_client()}
     return {kind: facts for kind, facts in _FACTS.items() if f"start-{kind}" in functions}
 
@@ -128,7 +128,7 @@ class _ActionTranslator:
 
 
 def _find_kind(value: Any) -> str:
-    """Find the kind of fault that the answer to a bare `start` shows; "" if it shows none."""
+    """Find the fault type that the answer to a bare `start` shows; "" if it shows none."""
     if value is msgspec.UNSET:
         return ""
     text = msgspec.json.encode(value).decode()

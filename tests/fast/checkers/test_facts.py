@@ -24,7 +24,7 @@ from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.states import find_level_states
 from splitbrain.verdicts.verdict import flatten_verdicts
 
-# ── a plug-in ────────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── a plugin ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 SEVEN = AnomalyKind(name="seven", headline="Sevens were read", one="read saw a 7", many="reads saw a 7", severity=100)
 

@@ -146,7 +146,7 @@ def test_the_verifier_refuses_verdicts_that_the_history_does_not_support(checker
 
 @pytest.mark.parametrize("checker", [FinalSet(), SetFull()])
 def test_every_lost_element_counts_even_if_the_whole_set_is_gone(checker):
-    """A product answers null where a key is gone; after a fail-over, most losses look like that."""
+    """A product answers null where a key is gone; after a failover, most losses look like that."""
     counterexample = [(0, "add", number, number) for number in range(10)]
     three_left = history_of([*counterexample, (1, "read", None, [0, 1, 2])])
     none_left = history_of([*counterexample, (1, "read", None, None)])

@@ -98,7 +98,7 @@ def test_a_client_leaves_a_primary_that_has_become_read_only(monkeypatch) -> Non
     ("product", "behind", "ahead"),
     [(mysql.MARIADB, "0-7-9", "0-1-10"), (mysql.MYSQL, "3e-11:1-50", "3e-11:1-50,\n4f-22:1"), (mysql.MYSQL, "", "a:1")],
 )
-def test_a_fail_over_promotes_the_most_advanced_replica(product, behind, ahead, monkeypatch) -> None:
+def test_a_failover_promotes_the_most_advanced_replica(product, behind, ahead, monkeypatch) -> None:
     sent: dict[str, list[str]] = {"n2": [], "n3": []}
 
     def ask(node: Any, *statements: str, **_: Any) -> list[dict[str, Any]]:
@@ -109,7 +109,7 @@ def test_a_fail_over_promotes_the_most_advanced_replica(product, behind, ahead, 
 
     monkeypatch.setattr(mysql, "ask", ask)
     cluster = make_members()
-    assert asyncio.run(product.fail_over(cluster, cluster["n1"])).startswith("n3 was promoted")
+    assert asyncio.run(product.failover(cluster, cluster["n1"])).startswith("n3 was promoted")
     assert product.follow.format(host="n3", port=3306, password=cluster.password) in sent["n2"]
     assert "RESET REPLICA ALL" in sent["n3"]
 

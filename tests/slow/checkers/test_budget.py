@@ -25,7 +25,7 @@ from tests.support.oracle.sequential import OBJECTS, crowded_history
 
 BUDGET_S = 0.3
 AT_MOST_S = 10.0
-"""Processor time: much more than the budget, as one step can be long; much less than the searches take."""
+"""CPU time: much more than the budget, as one step can be long; much less than the searches take."""
 
 
 @pytest.fixture(autouse=True)

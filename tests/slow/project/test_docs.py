@@ -27,7 +27,7 @@ from tests.support.documented_commands import (
 
 @pytest.fixture
 def workspace(tmp_path: Path, tickets: Path) -> tuple[Path, dict[str, str]]:
-    """An empty directory with the examples in it, and an environment in which the plug-in is installed."""
+    """An empty directory with the examples in it, and an environment in which the plugin is installed."""
     shutil.copytree(ROOT / "examples", tmp_path / "examples", ignore=shutil.ignore_patterns("__pycache__"))
     variables = {"SPLITBRAIN_SEED": "1", "NO_COLOR": "1", "COLUMNS": "100", "PYTHONPATH": str(tickets)}
     return tmp_path, dict(os.environ) | variables

@@ -1,4 +1,4 @@
-"""What the wheel and the sdist hold, whether every declared plug-in loads, and whether the locks are exact.
+"""What the wheel and the sdist hold, whether every declared plugin loads, and whether the locks are exact.
 
 Both archives are built from a copy of the sources, without a network, so that nothing is left behind in the checkout
 and no stale build directory can hide a missing file.
@@ -169,7 +169,7 @@ def test_the_wheel_declares_the_entry_points_of_pyproject(wheel: Path) -> None:
 
 def test_every_group_of_plug_ins_is_declared() -> None:
     assert set(ENTRY_POINTS) == GROUPS | {"pytest11"}
-    assert all(ENTRY_POINTS.values()), "a group without a plug-in"
+    assert all(ENTRY_POINTS.values()), "a group without a plugin"
 
 
 @pytest.mark.parametrize(

@@ -58,7 +58,7 @@ def test_a_mistake_in_the_file_is_reported_before_the_command_starts(source, mes
     assert message in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(("words", "message"), [([], "needs a Python file"), (["absent.py"], "no plug-in file")])
+@pytest.mark.parametrize(("words", "message"), [([], "needs a Python file"), (["absent.py"], "no plugin file")])
 def test_the_option_needs_a_file_that_exists(words, message, capsys):
     assert main(["list", "--plugin", *words]) == 254
     assert message in capsys.readouterr().err

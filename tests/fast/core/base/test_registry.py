@@ -1,4 +1,4 @@
-"""Plug-ins are loaded by name, and a misspelled name gets a suggestion."""
+"""Plugins are loaded by name, and a misspelled name gets a suggestion."""
 
 import pytest
 

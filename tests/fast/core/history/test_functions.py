@@ -1,4 +1,4 @@
-"""Which operations write, and which family each kind of fault belongs to."""
+"""Which operations write, and which family each fault type belongs to."""
 
 import pytest
 

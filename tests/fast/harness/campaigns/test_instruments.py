@@ -111,7 +111,7 @@ def test_a_run_without_instruments_is_not_repeated() -> None:
 
 
 @pytest.mark.parametrize(("architecture", "is_preloaded"), [("x86_64", False), ("aarch64", True)])
-def test_the_processor_of_the_engine_decides_whether_libfaketime_ran(
+def test_the_cpu_of_the_engine_decides_whether_libfaketime_ran(
     architecture: str, is_preloaded: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(docker_environment, "find_architecture", lambda: architecture)

@@ -286,7 +286,7 @@ def test_the_help_of_etcd_has_its_own_defaults_and_options(capsys: Output) -> No
         ("zookeeper@/no/such", 254, "there is no /no/such/lib/zookeeper*.jar"),
         ("etcd --upgrade-to /no/such", 254, "--upgrade-to takes no directory"),
         ("mysql@8.0.29", 254, "too old"),
-        ("mysql --nemesis mysql-fail-over --nodes 1", 254, "needs --nodes 2 or more"),
+        ("mysql --nemesis mysql-failover --nodes 1", 254, "needs --nodes 2 or more"),
         ("kubernetes --image official", 254, "no official image; leave out --image, or name an image.\n"),
     ],
 )
@@ -299,7 +299,7 @@ def test_a_dry_run_names_the_image_and_refuses_what_cannot_work(
     assert message in capsys.readouterr().err
 
 
-def test_the_help_names_the_fail_over_and_what_an_upgrade_takes(capsys: Output) -> None:
+def test_the_help_names_the_failover_and_what_an_upgrade_takes(capsys: Output) -> None:
     words = " ".join(read_help(capsys, "mysql --help").split())
-    assert "mysql-fail-over to change the leader" in words
+    assert "mysql-failover to change the leader" in words
     assert "--upgrade-to VERSION" in words

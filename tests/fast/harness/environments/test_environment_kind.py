@@ -1,4 +1,4 @@
-"""Environments are plug-ins: code asks for their properties, not for their names."""
+"""Environments are plugins: code asks for their properties, not for their names."""
 
 from contextlib import nullcontext
 from pkgutil import resolve_name

@@ -68,7 +68,7 @@ def test_a_run_with_all_its_evidence_says_how_strong_it_is():
         "Checked 2 reads after a write on another node.",
         "Checked 2 reads after a read on another node.",
         "The cluster served at the end; the recovery of writes was not tested. Time to recover: writes 0.00 s.",
-        "No server exited unasked.",
+        "No server crashed.",
     ]
 
 

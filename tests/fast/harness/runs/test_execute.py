@@ -44,8 +44,8 @@ def test_a_field_that_is_set_to_the_usual_default_stays_so():
     ("fields", "complaint"),
     [
         ({"nods": 3}, "There is no field 'nods'. Did you mean 'nodes'"),
-        ({"faults": ["kill"]}, "Name kinds of faults in 'nemesis'"),
-        ({"faults": "kill,pause"}, "Name kinds of faults in 'nemesis'"),
+        ({"faults": ["kill"]}, "Name fault types in 'nemesis'"),
+        ({"faults": "kill,pause"}, "Name fault types in 'nemesis'"),
         ({"nodes": "3"}, "'nodes' must be int, not str"),
         ({"rate": float("nan")}, "rate must be above zero"),
         ({"quiet_s": -1}, "quiet_s must not be below zero"),

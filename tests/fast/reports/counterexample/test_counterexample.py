@@ -463,7 +463,7 @@ def test_a_violation_of_sequential_consistency_has_a_counterexample() -> None:
 
 
 def explain_lost_write(settings: dict[str, Any], fault: str) -> Why | None:
-    """Return the "why" of a run of the practice store that lost a write under this kind of fault."""
+    """Return the "why" of a run of the practice store that lost a write under this fault type."""
     recorded = make_history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
     result = msgspec.structs.replace(
         judge_by_model(recorded), faults=(build_evidence(f"{fault}-1", fault, proven=True),)
@@ -499,8 +499,8 @@ def test_a_level_that_transactions_break_is_looked_up_as_a_promise_of_transactio
 
 
 def test_promises_that_do_not_know_a_fault_give_no_reason_unless_they_hold_under_all() -> None:
-    assert explain_lost_write({"fsync": "never"}, "postgres-fail-over") is None
-    reason = explain_lost_write({}, "postgres-fail-over")
+    assert explain_lost_write({"fsync": "never"}, "postgres-failover") is None
+    reason = explain_lost_write({}, "postgres-failover")
     assert reason is not None
     assert reason.promised
 

@@ -104,7 +104,7 @@ def test_a_checker_that_raises_is_unknown_with_its_error():
     assert check_fake("raise").reason == "the checker failed with ValueError: a bug."
 
 
-# ── plug-ins ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── plugins ─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 READ = Op(index=0, process=0, type="invoke", f="read")
 READS_SEVEN = History(Header(model="register"), (READ, Op(index=1, process=0, type="ok", f="read", value=7)))

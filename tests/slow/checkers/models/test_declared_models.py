@@ -1,4 +1,4 @@
-"""A model is one declaration: a built-in one, or a plug-in that follows docs/how-to/writing-a-model.md."""
+"""A model is one declaration: a built-in one, or a plugin that follows docs/how-to/writing-a-model.md."""
 
 import json
 import shutil
@@ -47,7 +47,7 @@ def check(tmp_path):
     return run
 
 
-# ── a plug-in ────────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── a plugin ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def test_a_model_in_a_file_is_listed_with_its_summary(plugin, capsys):

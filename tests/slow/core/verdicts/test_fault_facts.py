@@ -114,8 +114,8 @@ def test_a_misspelled_fact_is_refused():
         ("leader-follower", "power", "power"),
         ("leader-follower", "stop", "kill"),
         ("leader-follower", "cpu", "pause"),
-        ("leader-follower", "postgres-fail-over", "mine"),
-        ("postgres", "postgres-fail-over", "postgres-fail-over"),
+        ("leader-follower", "postgres-failover", "mine"),
+        ("postgres", "postgres-failover", "postgres-failover"),
     ],
 )
 def test_a_table_of_promises_takes_a_new_fault_for_one_that_does_the_same(system, like, counts_as):

@@ -68,7 +68,7 @@ print(sorted({"numpy", "rich", "docker", "splitbrain.checkers"} & {*sys.modules}
     assert done.stderr.strip() == "[]"
 
 
-def processor_time_s(words: Sequence[str | Path]) -> float:
+def cpu_time_s(words: Sequence[str | Path]) -> float:
     """User and system time of one command, which hardly depends on the machine's load."""
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     subprocess.run(words, capture_output=True, timeout=300, check=True)
@@ -78,7 +78,7 @@ def processor_time_s(words: Sequence[str | Path]) -> float:
 
 def test_help_is_fast() -> None:
     """The median of several starts. It waits for nothing, so on an idle machine this is what a person waits."""
-    took_s = [processor_time_s([splitbrain(), "--help"]) for _ in range(STARTS)]
+    took_s = [cpu_time_s([splitbrain(), "--help"]) for _ in range(STARTS)]
     assert statistics.median(took_s) < HELP_S, f"`splitbrain --help` took {sorted(took_s)} s; at most {HELP_S} s"
 
 

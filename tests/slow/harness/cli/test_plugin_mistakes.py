@@ -1,4 +1,4 @@
-"""A plug-in is treated like a built-in part, and a mistake in one ends in a sentence that names it."""
+"""A plugin is treated like a built-in part, and a mistake in one ends in a sentence that names it."""
 
 import json
 
@@ -35,11 +35,11 @@ SHORT_RUN = ["--nodes", "3", "--seed", "1", "--time-limit", "3", "--rate", "20"]
 
 @pytest.fixture
 def command(tmp_path, capsys, monkeypatch):
-    """Run a command with a plug-in file. Returns the exit code, and all output on one line."""
+    """Run a command with a plugin file. Returns the exit code, and all output on one line."""
     monkeypatch.chdir(tmp_path)
 
     def run(source, *words):
-        end_idle_processes()  # they know the plug-in files of an earlier command
+        end_idle_processes()  # they know the plugin files of an earlier command
         (tmp_path / "mine.py").write_text(source)
         code = main([*words, "--plugin", "mine.py"])
         return code, " ".join("".join(capsys.readouterr()).split())

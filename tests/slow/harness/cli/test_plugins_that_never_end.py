@@ -30,7 +30,7 @@ READS_SEVEN = '{"process":0,"type":"invoke","f":"read"}\n{"process":0,"type":"ok
 
 @pytest.fixture
 def splitbrain(tmp_path):
-    """Run a command where the plug-in is installed. Returns its exit code and each checker's answer."""
+    """Run a command where the plugin is installed. Returns its exit code and each checker's answer."""
     metadata = tmp_path / "endless-1.dist-info"
     metadata.mkdir()
     (metadata / "METADATA").write_text("Metadata-Version: 2.1\nName: endless\nVersion: 1\n")

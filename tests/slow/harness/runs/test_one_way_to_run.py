@@ -125,7 +125,7 @@ def to_toml(value: Any) -> str:
 @pytest.fixture(scope="module")
 def plug_in(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Install a second simulated system and environment, for this process and its workers."""
-    directory = tmp_path_factory.mktemp("plug-in")
+    directory = tmp_path_factory.mktemp("plugin")
     (directory / "varied_plug_in.py").write_text(PLUG_IN)
     metadata = directory / "varied-1.dist-info"
     metadata.mkdir()

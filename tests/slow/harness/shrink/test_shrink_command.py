@@ -99,9 +99,9 @@ def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
 def test_a_run_over_its_budget_reports_that_and_cleans_up(capfd, tmp_path):
     plan = resolve({"nodes": 3, "time_limit_s": 30.0}).plan
     handlers = [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGPROF)]
-    result = execute(resolve(plan), tmp_path, processor_limit_s=0.1).result
+    result = execute(resolve(plan), tmp_path, cpu_limit_s=0.1).result
     assert result.outcome == "harness"
-    assert result.reason == "The run exceeded its limit of 0.1 processor seconds."
+    assert result.reason == "The run exceeded its limit of 0.1 CPU seconds."
     assert [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGPROF)] == handlers
     gc.collect()
     assert capfd.readouterr() == ("", "")

@@ -204,7 +204,7 @@ def test_untested_seeds_are_skipped_but_not_all_of_them(tmp_path, options):
 
 STUCK = """
 from splitbrain import simulate
-from splitbrain.harness.runs import processor_limit
+from splitbrain.harness.runs import cpu_limit
 from splitbrain.system_under_test.leader_follower.client import StoreClient
 
 async def spin(client, op):
@@ -212,7 +212,7 @@ async def spin(client, op):
         pass
 
 StoreClient.invoke = spin
-processor_limit.GRACE_S = processor_limit.SAFETY_FACTOR = 0.2
+cpu_limit.GRACE_S = cpu_limit.SAFETY_FACTOR = 0.2
 
 @simulate(nodes=3, time_limit_s=0.5, quiet_s=0.1, seeds=1)
 def test_it(judged):

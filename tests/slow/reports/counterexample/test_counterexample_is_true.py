@@ -12,8 +12,8 @@ import pytest
 from splitbrain.archive.store import Run
 from splitbrain.harness.cli import main
 from splitbrain.harness.publishing.keep import write_result
+from splitbrain.harness.runs.cpu_limit import choose_limit_s
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, BugSetting
@@ -54,7 +54,7 @@ def check_counterexample(plan: Plan, directory: Path) -> tuple[Any, list[str]]:
     """Run a plan. Returns its outcome, and the false claims of its counterexample."""
     directory.mkdir()
     run = Run(directory)
-    finished = execute(resolve(plan), directory, processor_limit_s=choose_limit_s(plan))
+    finished = execute(resolve(plan), directory, cpu_limit_s=choose_limit_s(plan))
     if finished.exact is None:  # a planted bug may keep the cluster from starting
         return "failed", []
     result, _ = write_result(run, finished.result)

@@ -257,7 +257,7 @@ SLOW = {"clog", "swizzle", "packet-corrupt", "packet-reorder"}
 
 
 def offered(faults: Set[str]) -> list[str]:
-    """Kinds of fault of links and processes that an environment with these fault interfaces can make."""
+    """Fault types of links and processes that an environment with these fault interfaces can make."""
     return [
         kind
         for kind, fault in general_faults().items()

@@ -1,4 +1,4 @@
-"""The main phase ends with its time limit, or later, once each kind of fault has happened."""
+"""The main phase ends with its time limit, or later, once each fault type has happened."""
 
 import pytest
 

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from splitbrain.harness.runs.processor_limit import DEFAULT_SLOWNESS, SHORTEST_LIMIT_S, choose_limit_s, estimate_cost_s
+from splitbrain.harness.runs.cpu_limit import DEFAULT_SLOWNESS, SHORTEST_LIMIT_S, choose_limit_s, estimate_cost_s
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedOp
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from splitbrain.base import registry
 
 
-def find_fail_over(system: str) -> str:
-    """Return the name of a system's fail-over fault; "" if it has none.
+def find_failover(system: str) -> str:
+    """Return the name of a system's failover fault; "" if it has none.
 
-    >>> find_fail_over("mysql@8.4"), find_fail_over("etcd")
-    ('mysql-fail-over', '')
+    >>> find_failover("mysql@8.4"), find_failover("etcd")
+    ('mysql-failover', '')
     """
     product, _, _version = system.partition("@")
-    name = f"{product}-fail-over"
+    name = f"{product}-failover"
     return name if name in registry.names("faults") else ""

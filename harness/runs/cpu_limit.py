@@ -1,4 +1,4 @@
-"""Limits the processor time of a simulated run, because a buggy store may exchange messages forever.
+"""Limits the CPU time of a simulated run, because a buggy store may exchange messages forever.
 
 The limit is a multiple of the run's estimated cost, which grows with the plan's virtual time, nodes and operations.
 
@@ -43,11 +43,11 @@ GRACE_S: Final = 10.0
 SIGNAL_INTERVAL_S: Final = 0.1
 STUCK_EXIT_CODE: Final = 255
 error_output = 2
-"""The file descriptor to which a stuck process explains its exit. Pytest captures stderr, so our plug-in changes it."""
+"""The file descriptor to which a stuck process explains its exit. Pytest captures stderr, so our plugin changes it."""
 
 
 def estimate_cost_s(plan: Plan, wait_s: float = 0.0) -> float:
-    """Estimate the processor seconds of a run that waits `wait_s` for its cluster. It is the same on every machine."""
+    """Estimate the CPU seconds of a run that waits `wait_s` for its cluster. It is the same on every machine."""
     if plan.operations is None:
         operations = plan.rate * plan.time_limit_s
     else:
@@ -58,10 +58,10 @@ def estimate_cost_s(plan: Plan, wait_s: float = 0.0) -> float:
 
 
 def choose_limit_s(plan: Plan, slowness: float = DEFAULT_SLOWNESS) -> float:
-    """Return the processor seconds after which a run is aborted.
+    """Return the CPU seconds after which a run is aborted.
 
     Args:
-        slowness: The processor time of a run on this machine, as a multiple of `estimate_cost_s`. A caller that has
+        slowness: The CPU time of a run on this machine, as a multiple of `estimate_cost_s`. A caller that has
             measured it gets a tighter limit.
     """
     wait_s = float(plan.options.get("recovery_limit") or find_patience_s(plan))  # final reads may be repeated
@@ -69,24 +69,24 @@ def choose_limit_s(plan: Plan, slowness: float = DEFAULT_SLOWNESS) -> float:
 
 
 @dataclass
-class ProcessorLimit:
-    """Tells the caller of `limit_processor_time` whether the limit was reached."""
+class CpuLimit:
+    """Tells the caller of `limit_cpu_time` whether the limit was reached."""
 
     is_over: bool = False
 
 
 @contextmanager
-def limit_processor_time(seconds: float | None) -> Iterator[ProcessorLimit]:
-    """Stop the running event loop after `seconds` of processor time; None sets no limit."""
-    limit = ProcessorLimit()
+def limit_cpu_time(seconds: float | None) -> Iterator[CpuLimit]:
+    """Stop the running event loop after `seconds` of CPU time; None sets no limit."""
+    limit = CpuLimit()
     if seconds is None:
         yield limit
         return
-    stuck_ns = clock.processor_ns() + round((seconds + GRACE_S) * 1e9)
+    stuck_ns = clock.cpu_ns() + round((seconds + GRACE_S) * 1e9)
 
     def stop_loop(_number: int, frame: FrameType | None) -> None:
         limit.is_over = True
-        if clock.processor_ns() > stuck_ns:
+        if clock.cpu_ns() > stuck_ns:
             _exit_stuck(frame)
         with suppress(RuntimeError):  # no loop runs now, so the next signal tries again
             asyncio.get_running_loop().stop()
