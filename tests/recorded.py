@@ -5,7 +5,7 @@
 
 The record covers:
 
-- simulated runs of every workload and every fault, default runs with their episodes, triggered faults, and runs that
+- simulated runs of every workload and every fault, default runs with their scenarios, triggered faults, and runs that
   stop at a violation;
 - simulated hunts and a small night, with every run that they keep;
 - the histories in ../shared/corpus and ../shared/cases.
@@ -59,7 +59,7 @@ DEFAULT_RUNS = (
     "--bug ack-before-fsync --nodes 3",
     "--bug no-fencing",
 )
-"""Options of runs that name no fault, and so draw the default episodes."""
+"""Options of runs that name no fault, and so draw the default scenarios."""
 STOPPED_RUNS = (
     "",
     "--replication async",

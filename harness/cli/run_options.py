@@ -67,7 +67,7 @@ def build_parser(selection: Selection, defaults: Plan) -> Parser:
     parser.add_argument("--help-all", action="store_true", help="show all options")
     _add_subject(parser, defaults)
     _add_load(parser, defaults)
-    _add_faults(parser, defaults, has_episodes=not names_faults(selection.system.defaults))
+    _add_faults(parser, defaults, has_scenarios=not names_faults(selection.system.defaults))
     _add_guarantees(parser, defaults)
     title = "server lifecycle (docs/reference/lifecycle.md)"
     arguments.add_options(parser, title, _apply_defaults(selection.lifecycle_options, defaults))
@@ -121,8 +121,8 @@ def _add_load(parser: Parser, defaults: Plan) -> None:
     add("--stop-on-violation", action="store_true", default=None, help="end the main phase at the first violation")
 
 
-def _add_faults(parser: Parser, defaults: Plan, *, has_episodes: bool) -> None:
-    default_kinds = "aimed episodes" if has_episodes else format_value(defaults.nemesis)
+def _add_faults(parser: Parser, defaults: Plan, *, has_scenarios: bool) -> None:
+    default_kinds = "aimed scenarios" if has_scenarios else format_value(defaults.nemesis)
     failover = find_failover(defaults.system)
     others = f"{failover} to change the leader, or none" if failover else "or none"
     group = parser.add_argument_group("faults")

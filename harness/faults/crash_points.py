@@ -173,7 +173,7 @@ class CrashPoints:
         if op.type == "invoke":
             self._lifting = op.value.get("planned")
         elif self._lifting is not None and find_fault(self._faults[self._lifting].kind).facts.crashes:
-            # The next episode comes soon after the first write. So its own crashes leave no time for more.
+            # The next scenario comes soon after the first write. So its own crashes leave no time for more.
             self._rest_s = REST_S if self._lifting in self._points else 0.0
             self._resting_until_ns = self._ns_from_now(REST_S_MAX)
 

@@ -36,7 +36,7 @@ from splitbrain.randomness.streams import Streams
 FindLockHolder = Callable[[], str | None]
 """Returns the node that serves the client that holds a lock."""
 HEAD_START_S: Final = 0.02
-"""On real nodes, a fault of an episode waits this long, so that it strikes during the clients' burst (`timing.py`)."""
+"""On real nodes, a fault of a scenario waits this long, so that it strikes during the clients' burst (`timing.py`)."""
 
 
 class FaultNemesis:
@@ -46,7 +46,7 @@ class FaultNemesis:
     which cue never came; such a fault is not injected.
 
     Args:
-        head_start_s: How long each fault of an episode waits before it strikes.
+        head_start_s: How long each fault of a scenario waits before it strikes.
 
     Attributes:
         lock: Held while a fault is injected or lifted. A rolling upgrade holds it while it replaces a node.
@@ -79,7 +79,7 @@ class FaultNemesis:
         self._leader: str | None = None
         self._old_leader: str | None = None
         self._stand_in_index = -1
-        self._shard_of_episode: dict[str, int] = {}
+        self._shard_of_scenario: dict[str, int] = {}
         self._leader_hits: Counter[int] = Counter()  # by shard
         kinds = [fault.kind for fault in faults] or plan.nemesis  # without a list, `add` brings the faults
         if isinstance(cluster.disks, TearsWrites) and any(find_fault(kind).loses_unsynced for kind in kinds):
@@ -170,9 +170,9 @@ class FaultNemesis:
         if completion.type != "ok":
             return completion
         value = {**completion.value, "planned": index}
-        episode = self._faults[index].episode
-        if episode:
-            value["episode"] = episode
+        scenario = self._faults[index].scenario
+        if scenario:
+            value["scenario"] = scenario
         return replace(completion, value=value)
 
     def _create_runner(self, index: int, trigger_node: str | None) -> FaultRunner:
@@ -181,8 +181,8 @@ class FaultNemesis:
         kind = find_fault(fault.kind)
         target, program = split_target(kind.target or fault.target)
         if target == THERE:
-            # In an episode, THERE is where the previous fault hit. That fault may have been deleted from the list.
-            fallback = LEADER if fault.episode else "none"
+            # In a scenario, THERE is where the previous fault hit. That fault may have been deleted from the list.
+            fallback = LEADER if fault.scenario else "none"
             target = trigger_node or fallback
         if not kind.hits_programs or not isinstance(self._cluster.processes, RunsPrograms):
             program = ""
@@ -211,7 +211,7 @@ class FaultNemesis:
         has_exact_cuts = isinstance(runner.fault, Partition) and runner.fault.exact_cuts is not None
         if rivals and runner.kind.sets_links and not has_exact_cuts:
             return op.fail(f"in-force: {rivals[0].name} is not lifted yet")
-        if self._head_start_s and planned.episode:
+        if self._head_start_s and planned.scenario:
             await asyncio.sleep(self._head_start_s)
 
         # Aim.
@@ -305,16 +305,16 @@ class FaultNemesis:
         return nodes[self._stand_in_index % len(nodes)]
 
     def _choose_shard(self, fault: PlannedFault, shards: Sequence[Shard]) -> Shard:
-        """Choose the shard whose leader was hit least often. All faults of an episode aim at the same one."""
+        """Choose the shard whose leader was hit least often. All faults of a scenario aim at the same one."""
         for shard in shards:
-            if shard.number == self._shard_of_episode.get(fault.episode):
+            if shard.number == self._shard_of_scenario.get(fault.scenario):
                 return shard
         # Short runs would all begin with the same shard, if the fault's seed did not decide among equals.
         shuffled = sorted(shards, key=lambda shard: shard.number)
         Streams(fault.draw).stream("shards").shuffle(shuffled)
         chosen = min(shuffled, key=lambda shard: (shard.leader is None, self._leader_hits[shard.number]))
-        if fault.episode:
-            self._shard_of_episode[fault.episode] = chosen.number
+        if fault.scenario:
+            self._shard_of_scenario[fault.scenario] = chosen.number
         return chosen
 
     def _find_roles_in_shard(

@@ -258,12 +258,12 @@ def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[
 
 
 def _may_leave_out_kinds(run: RecordedRun) -> bool:
-    """Episodes draw their faults at random, and a file call may never come. One fault that took effect is enough."""
+    """Scenarios draw their faults at random, and a file call may never come. One fault that took effect is enough."""
     plan = run.plan
     faults = plan.faults or ()
-    has_episodes = bool(plan.episodes) or any(fault.episode for fault in faults)
+    has_scenarios = bool(plan.scenarios) or any(fault.scenario for fault in faults)
     has_only_crash_points = bool(faults) and all(fault.after and fault.after.is_file_call for fault in faults)
-    return (has_episodes or has_only_crash_points) and any(fault.had_effect for fault in run.faults)
+    return (has_scenarios or has_only_crash_points) and any(fault.had_effect for fault in run.faults)
 
 
 def _need_every_kind_of_fault(run: RecordedRun) -> Iterator[Gap]:
@@ -390,9 +390,9 @@ def _find_planned_faults_not_run(run: RecordedRun) -> Iterator[Gap]:
     start_events = [op for op in run.history.fault_events if op.f.startswith("start-")]
     successful_starts = {fault.start_index for fault in run.faults}
 
-    # Faults are identified by their position in the plan. More episodes are drawn than fit into a run, so the faults of
-    # an episode count as planned only once they are tried.
-    listed = {position: fault for position, fault in enumerate(run.plan.faults or ()) if not fault.episode}
+    # Faults are identified by their position in the plan. More scenarios are drawn than fit into a run, so the faults
+    # of a scenario count as planned only once they are tried.
+    listed = {position: fault for position, fault in enumerate(run.plan.faults or ()) if not fault.scenario}
     planned_kinds = {position: fault.kind for position, fault in listed.items()}
     injected = set()
     for op in start_events:

@@ -194,8 +194,8 @@ def variant_of(plan: Plan) -> dict[str, Setting]:
         is_left_out = name in ("system", "workload", "on", "seed", *DISTINGUISHING_FIELDS)
         if not is_left_out and isinstance(value, Setting) and value != defaults[name]:
             variant[name] = value
-    if plan.episodes:
-        variant["episodes"] = ",".join(plan.episodes)
+    if plan.scenarios:
+        variant["scenarios"] = ",".join(plan.scenarios)
     image = unprefix_options(plan.options, plan.on).get("image")
     if image:
         variant["image"] = image

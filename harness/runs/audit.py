@@ -1,13 +1,13 @@
-"""Audits the replicas after each episode and at the end of a run: do they hold the same data?
+"""Audits the replicas after each scenario and at the end of a run: do they hold the same data?
 
-    episode ├──────┤ audit ├─┤ ├──────┤ audit ├── n2 lags ──┤ ├──────┤ heal, recover, quiet, final audit ├───┤
+    scenario ├──────┤ audit ├─┤ ├──────┤ audit ├── n2 lags ──┤ ├──────┤ heal, recover, quiet, final audit ├───┤
 
 `replicas.py` compares them. This module says when, and how long a replica gets:
 
     diverged     it shows later writes, but differs. It gets `CONFIRM_S`, or time for a repair if writes have no order
     behind       as long as a recovery may take, counted from its last progress unless that limit is set
 
-The next episode waits for an audit, but only `HOLD_S` for a replica that lags. The audit goes on until a fault begins,
+The next scenario waits for an audit, but only `HOLD_S` for a replica that lags. The audit goes on until a fault begins,
 and the next one takes up what it has left open. Its reads and writes are not part of the history.
 """
 
@@ -59,11 +59,11 @@ if TYPE_CHECKING:
 
 READ_S: Final = 0.5
 FINAL_READ_S: Final = 10.0
-"""How long an audit reads keys: between episodes, and at the end."""
+"""How long an audit reads keys: between scenarios, and at the end."""
 ORDINARY_READS_SHARE: Final = 0.3
 """The share of these times for ordinary reads. Many systems pass them on to the leader, and they then show nothing."""
 HOLD_S: Final = 2.0
-"""How long an audit waits for a replica that is silent, and the next episode for one that lags."""
+"""How long an audit waits for a replica that is silent, and the next scenario for one that lags."""
 CONFIRM_S: Final = 3.0
 UNSETTLED_S: Final = 10.0
 """How long the final audit goes on if it cannot write a mark."""
@@ -179,7 +179,7 @@ class Auditor:
         recorder.listeners.append(self._on_event)
 
     @asynccontextmanager
-    async def between_episodes(self, announce: Callable[[Op], None]) -> AsyncIterator[None]:
+    async def between_scenarios(self, announce: Callable[[Op], None]) -> AsyncIterator[None]:
         """Audit whenever the faults are over, for as long as the block lasts. `announce` reaches the fault script."""
 
         def hold(is_held: bool) -> None:
@@ -302,7 +302,7 @@ class Auditor:
             self._recorder.record(to_event(replace(audit, differences=tuple(map(_redact, audit.differences)))))
 
     async def _audit(self, release: Callable[[], None]) -> None:
-        """Compare until the replicas agree or their time is up. `release` lets the next episode begin."""
+        """Compare until the replicas agree or their time is up. `release` lets the next scenario begin."""
         if self._changes.example is None:
             return
         progress = self._begin(is_final=False)
@@ -370,7 +370,7 @@ class Auditor:
         progress.comparison = comparison
 
     def _may_release(self, progress: _Progress) -> bool:
-        """A replica that has diverged holds the next episode if that can soon be confirmed."""
+        """A replica that has diverged holds the next scenario if that can soon be confirmed."""
         is_confirming = bool(self._diverged) and self._system.applies_in_order
         hold_s = HOLD_S + 2 * CONFIRM_S if is_confirming else HOLD_S
         return self._now_s() >= progress.began_s + hold_s

@@ -1,4 +1,4 @@
-"""Chooses the faults of a plan that says nothing about them: a selection of the episodes that hunts use.
+"""Chooses the faults of a plan that says nothing about them: a selection of the scenarios that hunts use.
 
 A default run cuts the leader off, kills it and pauses it. It sets clocks where the environment can, and cuts the power
 if that is possible and the system is meant to survive it. A system that keeps no data loses only one node at a time.
@@ -13,7 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.faults.schedule.episodes import EPISODES, find_episode, list_feasible
+from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, find_scenario, list_feasible
 from splitbrain.harness.runs.promises import ResolvedTest, find_promised, may_kill_all
 from splitbrain.interfaces.protocols import CLIENTS
 from splitbrain.plan import Plan
@@ -24,37 +24,37 @@ NEEDED: Final = ("partition", "kill")
 KINDS: Final = (*NEEDED, "pause", "clock-skew", "power")
 CLIENT_KINDS: Final = ("lost-answer", "lost-request", "client-delay", "client-reset")
 """The default where servers are only known by their addresses."""
-FIRST_EPISODES: Final = (
+FIRST_SCENARIOS: Final = (
     "mute-services",
-    "cut-services",
-    "cut-leader",
+    "partition-services",
+    "partition-leader",
     "kill-leader",
-    "clock-in-cut",
-    "cut-follower",
+    "clock-in-partition",
+    "partition-follower",
     "power-all",
     "deaf-leader",
     "pause-leader",
-    "kill-all-after-cut",
+    "kill-all-after-partition",
     "lagging-successor",
     "restart-voter",
     "lost-replies",
-    "cut-successors",
+    "partition-successors",
 )
-"""The episodes that come first, because a run has time for about a dozen. Each provokes a different mistake."""
+"""The scenarios that come first, because a run has time for about a dozen. Each provokes a different mistake."""
 
 
 def names_faults(fields: Collection[str]) -> bool:
     """Whether these fields of a plan, set by a user or by a system's defaults, say anything about faults."""
-    return any(name in fields for name in ("episodes", *FAULT_FIELDS))
+    return any(name in fields for name in ("scenarios", *FAULT_FIELDS))
 
 
 def drop_unasked_kills(test: ResolvedTest, kinds: Collection[str], fields: Collection[str]) -> tuple[str, ...]:
     """Return these fault types, without kills and power failures if the user's own server keeps no data.
 
-    Outside episodes they can hit all nodes at once. They stay if the user's `fields` name faults or a target.
+    Outside scenarios they can hit all nodes at once. They stay if the user's `fields` name faults or a target.
     """
     is_own_server = test.plan.system == "own" and bool(test.plan.options.get("server"))
-    is_asked = any(name in fields for name in ("nemesis", "target", "faults", "episodes"))
+    is_asked = any(name in fields for name in ("nemesis", "target", "faults", "scenarios"))
     if not is_own_server or is_asked or may_kill_all(test):
         return tuple(kinds)
     return tuple(kind for kind in kinds if not find_fault(kind).facts.crashes)
@@ -66,7 +66,7 @@ def choose_other_kinds(test: ResolvedTest, fields: Collection[str], offered: Set
     Args:
         offered: What the plan's environment lets faults do, as in `FaultKind.needs`.
     """
-    if any(name in fields for name in ("nemesis", "faults", "episodes")):
+    if any(name in fields for name in ("nemesis", "faults", "scenarios")):
         return ()
     if own_faults := test.plan.list_own_faults():
         return tuple(own_faults)
@@ -74,7 +74,7 @@ def choose_other_kinds(test: ResolvedTest, fields: Collection[str], offered: Set
 
 
 def with_default_faults(test: ResolvedTest, available: Collection[str]) -> Plan:
-    """Return the test's plan with the default episodes; unchanged if its cluster cannot be cut or killed.
+    """Return the test's plan with the default scenarios; unchanged if its cluster cannot be cut or killed.
 
     Args:
         available: The fault types that its environment can inject.
@@ -88,30 +88,30 @@ def with_default_faults(test: ResolvedTest, available: Collection[str]) -> Plan:
         if gives_up_promises:
             kinds.remove("power")
 
-    episodes = _choose_episodes(kinds, nodes=plan.nodes, keeps_data=may_kill_all(test), has_roles=plan.has_roles)
-    used_kinds = {kind for name in episodes for kind in EPISODES[name].kinds}
+    scenarios = _choose_scenarios(kinds, nodes=plan.nodes, keeps_data=may_kill_all(test), has_roles=plan.has_roles)
+    used_kinds = {kind for name in scenarios for kind in SCENARIOS[name].kinds}
     nemesis = tuple(kind for kind in kinds if kind in used_kinds)
-    return replace(plan, episodes=episodes, nemesis=nemesis, combine=True)
+    return replace(plan, scenarios=scenarios, nemesis=nemesis, combine=True)
 
 
-def _choose_episodes(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_roles: bool) -> tuple[str, ...]:
-    """Return the episodes of the table that the system should survive, the most useful ones first."""
+def _choose_scenarios(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_roles: bool) -> tuple[str, ...]:
+    """Return the scenarios of the table that the system should survive, the most useful ones first."""
     feasible = list_feasible(kinds, nodes=nodes, keeps_data=keeps_data, has_roles=has_roles)
-    feasible = [name for name in feasible if name in EPISODES and not EPISODES[name].is_for_hunts]
-    preferred = list(FIRST_EPISODES)
+    feasible = [name for name in feasible if name in SCENARIOS and not SCENARIOS[name].is_for_hunts]
+    preferred = list(FIRST_SCENARIOS)
     if not keeps_data:
-        preferred.insert(0, "cut-then-kill")  # the only kill that such a system must survive
+        preferred.insert(0, "partition-then-kill")  # the only kill that such a system must survive
     if has_roles:
-        preferred.insert(1, "kill-all")  # an episode for services takes long, and a short run should kill, too
+        preferred.insert(1, "kill-all")  # a scenario for services takes long, and a short run should kill, too
     first = [name for name in preferred if name in feasible]
     others = [name for name in feasible if name not in preferred]
     return (*first, *others)
 
 
 def without_clock_faults(plan: Plan) -> Plan | None:
-    """Return the plan without clock faults and their episodes; None if it lists its faults, or none would remain."""
+    """Return the plan without clock faults and their scenarios; None if it lists its faults, or none would remain."""
     kinds = tuple(kind for kind in plan.nemesis if "clocks" not in find_fault(kind).needs)
-    episodes = tuple(name for name in plan.episodes if find_episode(name).kinds.issubset(kinds))
-    if not kinds or plan.faults is not None or (plan.episodes and not episodes):
+    scenarios = tuple(name for name in plan.scenarios if find_scenario(name).kinds.issubset(kinds))
+    if not kinds or plan.faults is not None or (plan.scenarios and not scenarios):
         return None
-    return replace(plan, nemesis=kinds, episodes=episodes)
+    return replace(plan, nemesis=kinds, scenarios=scenarios)

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.harness.faults.catalogue import find_fault, find_needs
-from splitbrain.harness.faults.schedule.episodes import find_episode
+from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.runs.resolve import Selection, Test, find_environments_with, select
 from splitbrain.interfaces.conditions import FAULTS, Condition, RunTraits
 from splitbrain.plan import Plan
@@ -28,13 +28,13 @@ def _has_aimed_faults(run: RunTraits) -> bool:
     return any(not find_fault(name).target for name in run.plan.nemesis)
 
 
-def _has_kinds_of_episodes(run: RunTraits) -> bool:
-    return all(find_episode(name).kinds.issubset(run.plan.nemesis) for name in run.plan.episodes)
+def _has_kinds_of_scenarios(run: RunTraits) -> bool:
+    return all(find_scenario(name).kinds.issubset(run.plan.nemesis) for name in run.plan.scenarios)
 
 
 def _may_overlap(run: RunTraits) -> bool:
     plan = run.plan
-    return len(plan.nemesis) > 1 or plan.faults is not None or bool(plan.episodes)
+    return len(plan.nemesis) > 1 or plan.faults is not None or bool(plan.scenarios)
 
 
 def _uses_rate(run: RunTraits) -> bool:
@@ -42,12 +42,12 @@ def _uses_rate(run: RunTraits) -> bool:
 
 
 UNLISTED: Final = Condition("a plan without a list of `faults`", lambda run: run.plan.faults is None)
-SAMPLED: Final = (UNLISTED, FAULTS, Condition("a plan without `episodes`", lambda run: not run.plan.episodes))
+SAMPLED: Final = (UNLISTED, FAULTS, Condition("a plan without `scenarios`", lambda run: not run.plan.scenarios))
 TARGETED: Final = Condition("a --target other than none", lambda run: run.plan.target != "none")
 PCT: Final = Condition("--world scheduler=pct", lambda run: run.plan.world.get("scheduler") == "pct")
 FIELD_CONDITIONS: Final[dict[str, Sequence[Condition]]] = {
     "nemesis": [UNLISTED],
-    "episodes": [UNLISTED, Condition("the fault types of each episode in `nemesis`", _has_kinds_of_episodes)],
+    "scenarios": [UNLISTED, Condition("the fault types of each scenario in `nemesis`", _has_kinds_of_scenarios)],
     "target": [*SAMPLED, Condition("a fault without a fixed target", _has_aimed_faults)],
     "partition": [*SAMPLED, TARGETED, Condition("a partition in --nemesis", _has_partitions)],
     "interval_s": [*SAMPLED, TARGETED],

@@ -31,7 +31,7 @@ from splitbrain.base.errors import InfrastructureError, PlanError, suggest_name
 from splitbrain.base.ledger import Change, LedgerEntry, fingerprint_variables
 from splitbrain.base.shell import KILL_SESSION, ShellCommand
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
-from splitbrain.harness.faults.schedule.episodes import EPISODES
+from splitbrain.harness.faults.schedule.scenarios import SCENARIOS
 from splitbrain.harness.faults.targets import ClusterView, validate
 from splitbrain.harness.products.placeholders import fill_placeholders, list_port_names, refuse_typos
 from splitbrain.history.faults import WITHOUT_PROOF
@@ -76,7 +76,7 @@ def declare_own_faults(plan: Plan) -> None:
     for name, own in plan.list_own_faults().items():
         if not NAME.fullmatch(name) or name == "none":
             raise PlanError(f"own_faults: {name!r} cannot be the name of a fault. Write it like pod-kill.")
-        if name in registry.names("faults") or name in EPISODES:
+        if name in registry.names("faults") or name in SCENARIOS:
             raise PlanError(f"own_faults: there is a fault {name!r} already. Choose another name.")
         registry.declare("faults", name, _build_kind(name, own))
 

@@ -79,8 +79,8 @@ def _must_name_field(plan: Plan, defaults: Plan, name: str) -> bool:
     """Whether the command needs the flag of this field of the plan."""
     if name in ("on", "seed"):
         return False  # the command begins with these
-    if plan.episodes and name in FAULT_FIELDS:
-        return False  # naming one would replace the default episodes
+    if plan.scenarios and name in FAULT_FIELDS:
+        return False  # naming one would replace the default scenarios
 
     # In these cases, the field's default may differ from the one in `defaults`.
     if name == "nodes" and (environment_traits(plan.on).is_remote or not _is_practice_store(plan)):

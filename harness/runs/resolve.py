@@ -177,8 +177,8 @@ def resolve(
     complete_plan = _complete_plan(selection, nodes_are_set=isinstance(plan, Plan) or "nodes" in plan)
     declare_own_faults(complete_plan)
     if isinstance(plan, Plan):
-        # Campaigns pass whole plans. Their episodes are defaults or were drawn by a hunt, so no user asked for them.
-        may_skip_clocks = bool(plan.episodes)
+        # Campaigns pass whole plans. Their scenarios are defaults or were drawn by a hunt, so no user asked for them.
+        may_skip_clocks = bool(plan.scenarios)
     else:
         may_skip_clocks = not names_faults(plan)
     test = Test(
@@ -384,7 +384,7 @@ def _find_level_of_url(plan: Plan, selection: Selection) -> str:
 def _choose_faults(test: Test, fields: Fields, system: System) -> Plan:
     """Return the test's plan with the default faults, unless the user's fields or the system's defaults name some."""
     if kinds := choose_other_kinds(test, fields, test.environment(test.plan.seed, test.base_image).faults):
-        return msgspec.structs.replace(test.plan, nemesis=kinds, episodes=())
+        return msgspec.structs.replace(test.plan, nemesis=kinds, scenarios=())
     if not names_faults({*fields, *system.defaults}):
         available = available_faults(test.build_environment(), test.plan.options)
         return with_default_faults(test, available)
@@ -579,7 +579,7 @@ def _suggest_options(test: Test) -> str:
     if test.environment.attaches and isinstance(test.system, OwnServer):
         others = []  # nothing says how these servers start
     # A default run needs only some of its faults. It leaves out the others where the environment lacks them.
-    kinds = NEEDED if test.plan.episodes else test.plan.nemesis
+    kinds = NEEDED if test.plan.scenarios else test.plan.nemesis
     suggestions = []
 
     # Another environment that has all the faults.

@@ -66,7 +66,7 @@ def check_upgrade(test: ResolvedTest) -> None:
         raise PlanError(f"{option} replaces real servers that splitbrain has started, which --on {plan.on} does not.")
     if is_own and version:
         raise PlanError("Your own server has no versions: name the second with --upgrade-server or --upgrade-image.")
-    if is_own and plan.episodes and not may_kill_all(test):
+    if is_own and plan.scenarios and not may_kill_all(test):
         raise PlanError(
             "An upgrade restarts servers during faults, which one that keeps no data need not survive:"
             " give --server the directory {data}, or choose the faults with --nemesis."

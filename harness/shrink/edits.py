@@ -123,8 +123,8 @@ def _with_elements(plan: Plan, faults: Sequence[PlannedFault], ops: Sequence[Pla
 def cut_after(plan: Plan, time_s: float) -> Plan:
     """Drop everything that begins after `time_s`, except the final phase."""
     ops = [op for op in list_operations(plan) if op.phase == "final" or op.at_s <= time_s]
-    # The `at_s` of a fault in an episode is relative, so it says nothing about when the fault begins.
-    faults = [fault for fault in list_faults(plan) if fault.episode or fault.at_s <= time_s]
+    # The `at_s` of a fault in a scenario is relative, so it says nothing about when the fault begins.
+    faults = [fault for fault in list_faults(plan) if fault.scenario or fault.at_s <= time_s]
     return _with_elements(plan, faults, ops)
 
 

@@ -62,7 +62,7 @@ class FailingRun:
             if fault.is_timed:
                 faults.append(fault)
                 continue
-            pinned = replace(fault, after=None, episode="", cue="started", until="", at_s=self.fault_starts_s[index])
+            pinned = replace(fault, after=None, scenario="", cue="started", until="", at_s=self.fault_starts_s[index])
             if fault.until:
                 pinned = replace(pinned, duration_s=self.fault_lengths_s[index])
             if fault.after is not None or fault.target == THERE:

@@ -289,8 +289,8 @@ def _cut_after_witness(search: PlanSearch) -> None:
     search.failure = search.run_once(search.plan)
     if search.failure is None:
         return
-    if any(fault.episode for fault in search.plan.faults or ()):
-        # A fault in an episode has no time of its own, but all later steps need one.
+    if any(fault.scenario for fault in search.plan.faults or ()):
+        # A fault in a scenario has no time of its own, but all later steps need one.
         search.try_adopt(search.failure.with_fixed_times(), seeds=1)
     last_s = search.failure.last_s
     if last_s is not None:

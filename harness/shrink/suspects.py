@@ -30,8 +30,8 @@ TAIL_S: Final = 1.0
 """How long they work after the last one, at least."""
 TAIL_MAX_S: Final = 4.0
 """How long they may work after the last one, if the witness ended that late."""
-EPISODE_GAP_S: Final = 0.25
-"""Faults that name no episode are taken for one if they overlap, or if one follows the other within this time."""
+SCENARIO_GAP_S: Final = 0.25
+"""Faults that name no scenario are taken for one if they overlap, or if one follows the other within this time."""
 _BY_ROLE: Final = (THERE, LEADER, VOTER, LOCK_HOLDER, LEASE_HOLDER, "followers", "all")
 """Targets that are roles already, and so mean the same in every run."""
 
@@ -109,23 +109,23 @@ def guess_excerpts(suspects: Sequence[Suspect], first_s: float, last_s: float, l
         first_s, last_s: When the first operation of the witness began, and when its last one ended.
         length_s: The length of the main phase.
     """
-    episodes = _group_episodes([fault for fault in suspects if fault.start_s <= last_s])
-    before = [episode for episode in episodes if _end_s(episode) < first_s]
-    during = episodes[len(before) :]
-    # The cause is most often in the episode in which the witness begins or ends, or just before.
+    scenarios = _group_scenarios([fault for fault in suspects if fault.start_s <= last_s])
+    before = [scenario for scenario in scenarios if _end_s(scenario) < first_s]
+    during = scenarios[len(before) :]
+    # The cause is most often in the scenario in which the witness begins or ends, or just before.
     choices = [
-        during[:1],  # the episode in which the witness begins
+        during[:1],  # the scenario in which the witness begins
         before[-1:] + during[:1],  # that one, and the one before it
-        during[-1:],  # the episode in which the witness ends
+        during[-1:],  # the scenario in which the witness ends
         during[:2],
         during[-2:],
         before[-2:] + during,
     ]
     guesses = [cut_around(_flatten(choice), last_s) for choice in choices]
     # The last guess keeps the beginning, since a server may first have to fill its log.
-    guesses.append(Excerpt(_flatten(episodes), start_s=0.0, stop_s=min(length_s, last_s + TAIL_S)))
+    guesses.append(Excerpt(_flatten(scenarios), start_s=0.0, stop_s=min(length_s, last_s + TAIL_S)))
     if not during and before:
-        # Try the last episode before the witness first, and the run without faults second.
+        # Try the last scenario before the witness first, and the run without faults second.
         guesses.insert(0, guesses[1])
     return list(dict.fromkeys(guesses))
 
@@ -149,29 +149,29 @@ def _find_armed_s(fault: Suspect) -> float:
     return fault.start_s if fault.planned.after is None else fault.planned.at_s
 
 
-def _flatten(episodes: Sequence[Sequence[Suspect]]) -> tuple[Suspect, ...]:
-    return tuple(fault for episode in episodes for fault in episode)
+def _flatten(scenarios: Sequence[Sequence[Suspect]]) -> tuple[Suspect, ...]:
+    return tuple(fault for scenario in scenarios for fault in scenario)
 
 
 def _end_s(faults: Sequence[Suspect]) -> float:
     return max(fault.stop_s for fault in faults)
 
 
-def _group_episodes(faults: Sequence[Suspect]) -> list[list[Suspect]]:
-    episodes: list[list[Suspect]] = []
+def _group_scenarios(faults: Sequence[Suspect]) -> list[list[Suspect]]:
+    scenarios: list[list[Suspect]] = []
     for fault in faults:
-        if episodes and _belongs_to(episodes[-1], fault):
-            episodes[-1].append(fault)
+        if scenarios and _belongs_to(scenarios[-1], fault):
+            scenarios[-1].append(fault)
         else:
-            episodes.append([fault])
-    return episodes
+            scenarios.append([fault])
+    return scenarios
 
 
-def _belongs_to(episode: Sequence[Suspect], fault: Suspect) -> bool:
-    names = {other.planned.episode for other in episode} - {""}
-    if fault.planned.episode and names:
-        return fault.planned.episode in names
-    return fault.start_s <= _end_s(episode) + EPISODE_GAP_S
+def _belongs_to(scenario: Sequence[Suspect], fault: Suspect) -> bool:
+    names = {other.planned.scenario for other in scenario} - {""}
+    if fault.planned.scenario and names:
+        return fault.planned.scenario in names
+    return fault.start_s <= _end_s(scenario) + SCENARIO_GAP_S
 
 
 # ── from an excerpt to a plan ────────────────────────────────────────────────────────────────────────────────────────
@@ -182,10 +182,10 @@ def build_short_plan(plan: Plan, excerpt: Excerpt) -> Plan:
     shift_s = excerpt.start_s if plan.operations is None else 0.0  # listed operations keep their times
     length_s = excerpt.stop_s - shift_s
     faults = []
-    previous = None  # the last fault that belongs to an episode
+    previous = None  # the last fault that belongs to a scenario
     for suspect, fault in zip(excerpt.faults, aim_by_roles(excerpt.faults, plan.node_names()), strict=True):
-        if fault.episode:
-            placed = _place_in_episode(fault, suspect, previous, shift_s)
+        if fault.scenario:
+            placed = _place_in_scenario(fault, suspect, previous, shift_s)
             previous = suspect
         else:
             # A timed fault may have waited for another one, which is now gone.
@@ -204,13 +204,13 @@ def build_short_plan(plan: Plan, excerpt: Excerpt) -> Plan:
     )
 
 
-def _place_in_episode(fault: PlannedFault, suspect: Suspect, previous: Suspect | None, shift_s: float) -> PlannedFault:
-    """In an episode, a fault counts from the one before it. If that is gone, it begins about when it began before."""
+def _place_in_scenario(fault: PlannedFault, suspect: Suspect, previous: Suspect | None, shift_s: float) -> PlannedFault:
+    """In a scenario, a fault counts from the one before it. If that is gone, it begins about when it began before."""
     if previous is None:
         return replace(fault, cue="started", at_s=suspect.start_s - shift_s)
     if previous.position == suspect.position - 1:
         return fault
-    if previous.planned.episode == fault.episode:
+    if previous.planned.scenario == fault.scenario:
         return replace(fault, cue="started", at_s=suspect.start_s - previous.start_s)
     return replace(fault, cue="started", at_s=min(LEAD_IN_S, suspect.start_s - previous.stop_s))
 
@@ -300,7 +300,7 @@ def describe_fault(fault: PlannedFault) -> str:
     noun = f"a {kind.noun}" if kind.noun else f"the fault {fault.kind}"
     nodes, _ = split_target(fault.target)
     target = _describe_target(nodes)
-    if fault.target == THERE and fault.episode:
+    if fault.target == THERE and fault.scenario:
         target = "the same node"
     if fault.cuts is not None and len(fault.cuts) > 2:
         text = f"{noun} of {len(fault.cuts)} one-way links"

@@ -392,7 +392,7 @@ def resolve_for_test(fields: Fields, system: System | None = None, workload: Wor
     Raises:
         PlanError, InfrastructureError: `splitbrain run` would refuse the plan on this machine, or it is simulated.
     """
-    for name in ("faults", "operations", "episodes", "stop_on_violation"):
+    for name in ("faults", "operations", "scenarios", "stop_on_violation"):
         if fields.get(name):
             raise PlanError(f"The test makes its own operations and faults: leave {name} out of its plan.")
     selection = select(fields, system=system, workload=workload)

@@ -98,7 +98,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         variant: What may differ between the plans of one configuration, such as the version and the load.
         headline: The result in one sentence.
         reason: Why the run proves nothing, if so.
-        caveat: What a hunt without a finding left out: "tried 4 of 33 episodes"; else "".
+        caveat: What a hunt without a finding left out: "tried 4 of 33 scenarios"; else "".
         untested: The guarantees that the plan names and that the run did not test, although it tested others.
         findings: The kinds of anomaly, the most serious first.
         symptoms: The names of further kinds of anomaly, which follow from the findings.

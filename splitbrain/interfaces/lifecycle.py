@@ -77,7 +77,7 @@ class Lifecycle:
         elect_s: How long it takes until a new leader serves after the old one is gone. It sets the pace of faults.
         elects: Whether it replaces a leader by itself. If not, no fault waits longer than `elect_s` for a successor.
         may_lose_majority: Whether it serves again by itself after a majority was down. If not, a hunt draws no
-            episodes, and crashes one node at a time, with the pause of its `defaults` in between.
+            scenarios, and crashes one node at a time, with the pause of its `defaults` in between.
         converges: Whether its replicas hold the same data once they have caught up (`runs/audit.py`).
         normal_exits: Exit statuses with which a server may end by itself. The harness starts it again. Any other exit
             is a violation (`harness/health/exits.py`).

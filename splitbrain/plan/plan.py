@@ -23,7 +23,7 @@ Setting = str | int | float | bool
 Fields = Mapping[str, Any]
 """The fields of a plan that a user has set, by name."""
 FAULT_FIELDS: Final = ("nemesis", "target", "partition", "interval_s", "duration_s", "combine", "faults")
-"""The fields with which a user chooses faults, instead of the default episodes."""
+"""The fields with which a user chooses faults, instead of the default scenarios."""
 TABLES: Final = ("options", "thresholds", "world")
 """The fields that hold several settings."""
 MOVE_FIELD: Final = "It is a field of the plan: move its line above [options]."
@@ -118,8 +118,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         interval_s: The mean pause between faults.
         duration_s: The mean length of one fault. A run that is too short for one fault of each kind shortens both.
         combine: Whether faults of different kinds may overlap.
-        episodes: The episodes to draw faults from (`faults/schedule/episodes.py`), if `nemesis` has their kinds. They
-            replace the five fields above. A plan that says nothing about faults gets the default episodes.
+        scenarios: The scenarios to draw faults from (`faults/schedule/scenarios.py`), if `nemesis` has their kinds.
+            They replace the five fields above. A plan that says nothing about faults gets the default scenarios.
         quiet_s: The pause between the final heal and the final reads. `runs/probes.py` adapts it to the cluster.
         options: The options of the system, the workload and the environment, by name.
         check_timeout_s: The deadline for all checkers together.
@@ -152,7 +152,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     interval_s: float = 3.0
     duration_s: float = 3.0
     combine: bool = False
-    episodes: tuple[str, ...] = ()
+    scenarios: tuple[str, ...] = ()
     quiet_s: float = 3.0
     options: dict[str, Setting] = msgspec.field(default_factory=dict)
     check_timeout_s: float = 120.0
@@ -172,7 +172,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         if self.faults is not None:
             kinds = sorted({fault.kind for fault in self.faults})
             msgspec.structs.force_setattr(self, "nemesis", tuple(kinds))
-            msgspec.structs.force_setattr(self, "episodes", ())
+            msgspec.structs.force_setattr(self, "scenarios", ())
 
     @property
     def traces_files(self) -> bool:
@@ -288,8 +288,8 @@ def merge_fields(base: Fields, changes: Fields) -> dict[str, Any]:
     {'nodes': 3, 'options': {'read': 'leader', 'fsync': 'never'}}
     """
     merged = {**base, **changes}
-    if "episodes" not in changes and any(name in changes for name in FAULT_FIELDS):
-        merged.pop("episodes", None)
+    if "scenarios" not in changes and any(name in changes for name in FAULT_FIELDS):
+        merged.pop("scenarios", None)
     if changes.get("check") and "level" not in changes:
         merged.pop("level", None)  # it was derived from the guarantees that `check` replaces
     for name in TABLES:

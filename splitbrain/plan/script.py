@@ -29,17 +29,17 @@ A fault at one of FILE_CALLS is a crash point. These work on real servers, too:
     after = {event = "rename", file = "snapshot-#", when = "after"}
     after = {event = "create", phase = "start"}   # only while a server starts again; another fault must cause that
 
-Faults that follow each other in the list and name the same `episode` keep the pace of the system, not of the clock:
+Faults that follow each other in the list and name the same `scenario` keep the pace of the system, not of the clock:
 
     [[faults]]
-    episode = "cut, then kill"       # begins when the episode before it is over, and the cluster serves again
+    scenario = "cut, then kill"       # begins when the scenario before it is over, and the cluster serves again
     kind = "partition"
     target = "leader"
     until = "served"                 # lasts until a successor has acknowledged a write, and then duration_s more
     duration_s = 0.5
 
     [[faults]]
-    episode = "cut, then kill"
+    scenario = "cut, then kill"
     kind = "kill"
     target = "there"                 # the node that the fault before it hit
     cue = "lifted"                   # at_s counts from the end of the fault before it, not from its start
@@ -88,7 +88,7 @@ SENT: Final = "sent"
 EFFECTS: Final = (*DISK_EVENTS, SEND, SENT)
 """The disk and message events, at which a fault can take effect immediately."""
 THERE: Final = "there"
-"""As a fault's target: the node at which its trigger happened; in an episode, the one that the fault before it hit."""
+"""As a fault's target: the node at which its trigger happened; in a scenario, the one that the fault before it hit."""
 Cue = Literal["started", "lifted", "replaced", "lagged"]
 Until = Literal["", "elected", "served", "last", "lagged"]
 
@@ -227,8 +227,8 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
 
     Attributes:
         kind: "partition", "kill", ...
-        at_s: Seconds from the beginning of the main phase. In an episode, it counts from the `cue`, and for the
-            episode's first fault from when the cluster serves again.
+        at_s: Seconds from the beginning of the main phase. In a scenario, it counts from the `cue`, and for the
+            scenario's first fault from when the cluster serves again.
         after: A trigger to wait for. It counts events from `at_s` on.
         duration_s: Seconds from when it took effect until it is lifted; None to keep it until the final heal.
         target: As in a plan, or `THERE`.
@@ -238,14 +238,14 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
             kinds can be active at once on different links.
         offset_ms: How far a clock jumps; None for a random distance.
         draw: The seed of the fault's remaining random choices.
-        episode: The episode that it belongs to; "" for none.
+        scenario: The scenario that it belongs to; "" for none.
         cue: What must have happened to the fault before it: it "started", it was "lifted", or the leader that it hit
             was "replaced" by one that serves. If no successor is seen, this fault is given up. Or its node
             has "lagged" by its `writes`.
-        until: In an episode, `duration_s` counts from when another leader is "elected", or has "served" a write. The
+        until: In a scenario, `duration_s` counts from when another leader is "elected", or has "served" a write. The
             wait is bounded (`faults/schedule/pacing.py`). With "last", it counts from the start of the last fault.
             With "lagged", it counts from when its node lags by `writes`.
-        writes: In an episode, its node has lagged once this many writes were acknowledged without it. The wait is
+        writes: In a scenario, its node has lagged once this many writes were acknowledged without it. The wait is
             bounded. When the fault is lifted, the node is in the phase "catch-up".
         hit: The nodes that it hit in the recorded run; informational only.
     """
@@ -259,7 +259,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
     cuts: tuple[tuple[str, str], ...] | None = None
     offset_ms: float | None = None
     draw: int = 0
-    episode: str = ""
+    scenario: str = ""
     cue: Cue = "started"
     until: Until = ""
     writes: int = 0
@@ -271,7 +271,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
     @property
     def is_timed(self) -> bool:
         """Whether `at_s` alone says when it begins."""
-        return self.after is None and not self.episode
+        return self.after is None and not self.scenario
 
 
 class PlannedOp(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True, kw_only=True):

@@ -103,11 +103,11 @@ class HuntValue(msgspec.Struct, kw_only=True):
 
 
 class HuntRow(msgspec.Struct, frozen=True, kw_only=True):
-    """An episode or a fault type, a condition under episodes, or a crash point.
+    """A scenario or a fault type, a condition under scenarios, or a crash point.
 
     Attributes:
         name: As plans name it.
-        label: As reports show it: "single kill" for the episode "kill".
+        label: As reports show it: "single kill" for the scenario "kill".
         summary: What happens, in one sentence; "" if the name says it.
         drawn: How many of the finished rounds had drawn it.
         total: The rounds in which it took effect.
@@ -159,7 +159,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         learned: What the hunt found out about the system, as sentences.
         columns, rows: The grid of what was tried.
         values: Everything but faults that rounds could draw, including the columns.
-        faults_noun: What the rows of faults are: "episodes" or "fault types"; "" if there is no list to try.
+        faults_noun: What the rows of faults are: "scenarios" or "fault types"; "" if there is no list to try.
         blind_spots: The classes of bugs that it could not show, and how to get them, as sentences.
         problems: Why rounds proved nothing.
         repeated: How many simulated rounds ran twice, to check that they are deterministic.
@@ -221,7 +221,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def fault_rows(self) -> list[HuntRow]:
-        """The rows of episodes or fault types."""
+        """The rows of scenarios or fault types."""
         return [row for row in self.rows if row.group == "faults"]
 
     @property
@@ -230,7 +230,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         return sum(row.total.rounds > 0 for row in self.fault_rows)
 
     def describe_reach(self) -> str:
-        """Say how far it got: "tried 4 of 33 episodes"."""
+        """Say how far it got: "tried 4 of 33 scenarios"."""
         return f"tried {self.tried} of {len(self.fault_rows)} {self.faults_noun}"
 
     def advise(self) -> str:

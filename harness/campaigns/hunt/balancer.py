@@ -136,5 +136,5 @@ class Picks:
         return alternative
 
     def choose_fault(self, weights: Mapping[str, float]) -> str:
-        """Choose an episode or a fault type. These come breadth first, and the seed varies even the first."""
+        """Choose a scenario or a fault type. These come breadth first, and the seed varies even the first."""
         return self._balancer.choose(weights, self.chosen, self.random, is_breadth_first=True)

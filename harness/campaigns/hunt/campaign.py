@@ -79,7 +79,7 @@ GRACE_S: Final = 3.0
 OVERHEAD_GUESS_S: Final = 6.0
 """What a real round takes besides its main phase, until one has ended."""
 SHORTEST_SHARE: Final = 0.35
-"""The last round may be shortened to this share of the usual length, which leaves time for an episode."""
+"""The last round may be shortened to this share of the usual length, which leaves time for a scenario."""
 FAILURES_AT_FIRST: Final = 3
 """The hunt gives up if its first rounds all fail: something is wrong with the commands, or with the machine."""
 FAILURES_IN_A_ROW: Final = 20

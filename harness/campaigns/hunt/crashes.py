@@ -1,6 +1,6 @@
 """Draws the crashes at file operations that a round of a hunt gets, and learns the crash points from its results.
 
-A round with crashes has some while the servers serve, and some in a few other phases. Its episodes cause these phases.
+A round with crashes has some while the servers serve, and some in a few other phases. Its scenarios cause these phases.
 
 A simulation soon tries everything. Real rounds are few, so they have more crashes, and take them in this order:
 
@@ -29,7 +29,7 @@ from splitbrain.harness.campaigns.hunt.crash_points import (
 )
 from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.faults.schedule.episodes import find_episode
+from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.interfaces.protocols import CRASH_POINTS
 from splitbrain.plan import Plan
 from splitbrain.plan.script import CATCH_UP, CREATE, PHASES, SERVING, START, THERE, PlannedFault
@@ -56,7 +56,7 @@ PHASES_PER_ROUND: Final = 2
 CRASHES_PER_PHASE: Final = 2
 PHASE_WEIGHTS: Final = {START: 1.0, CATCH_UP: 1.0}
 MAINTENANCE_SHARE: Final = 0.3
-"""The first part of a round is left to its maintenance. An episode waits for a quiet moment, and crashes leave few."""
+"""The first part of a round is left to its maintenance. A scenario waits for a quiet moment, and crashes leave few."""
 AFTER_MAINTENANCE: Final = "power-all"
 """Maintenance replaces files. If their new names are not durable, the writes that come next are lost with them."""
 MINOR_WEIGHT: Final = 0.5
@@ -83,7 +83,7 @@ class CrashDraws:
 
     Args:
         usual_nodes: The size of most rounds with crashes.
-        spares_majority: Whether only one node may be down at a time. Rounds with crashes then have no episodes.
+        spares_majority: Whether only one node may be down at a time. Rounds with crashes then have no scenarios.
 
     Attributes:
         kinds: The fault types that may strike at a crash point; empty if the hunt has no crash points.
@@ -141,23 +141,23 @@ class CrashDraws:
         self,
         round_number: int,
         promised_kinds: Collection[str],
-        episodes: Sequence[str],
+        scenarios: Sequence[str],
         picks: list[Hashable],
         *,
         nodes: int,
     ) -> tuple[list[Crash], list[str]]:
-        """Choose the crashes of a round, and the episodes that go with them; neither for most rounds.
+        """Choose the crashes of a round, and the scenarios that go with them; neither for most rounds.
 
-        A round that gets crashes and no episodes is to have no other faults.
+        A round that gets crashes and no scenarios is to have no other faults.
 
         Args:
             round_number: From 1.
             promised_kinds: Those of `kinds` under which the round's test promises something.
-            episodes: The episodes that the round may have.
+            scenarios: The scenarios that the round may have.
             picks: What the round has drawn so far, as for `Balancer.choose`.
             nodes: The size of its cluster. A single node always gets crashes, since little else can happen to it.
         """
-        if not (nodes == 1 or self._is_due(round_number)) or not promised_kinds or not episodes:
+        if not (nodes == 1 or self._is_due(round_number)) or not promised_kinds or not scenarios:
             return [], []
         picks.append(CRASH_POINTS)
         rare_count = RARE_CRASHES if self._is_simulated else REAL_RARE_CRASHES
@@ -170,26 +170,26 @@ class CrashDraws:
         if self._spares_majority:
             return crashes, []
 
-        causes = find_causes(episodes, is_simulated=self._is_simulated)
+        causes = find_causes(scenarios, is_simulated=self._is_simulated)
         if nodes == 1 and self._usual_nodes > 1 and not self._is_simulated:
             # Such rounds are few, and the others have time for the other phases.
             if self.catalog.has_frequent_sync:  # then crashes are sure to come, and each causes a start
                 return [*crashes, *self._choose_in_phase(START, STARTS_ON_ONE_NODE, promised_kinds, nodes)], []
             causes = {phase: causes[phase] for phase in causes if phase == START}
-        chosen_episodes = []
+        chosen_scenarios = []
         for phase in self._choose_phases(causes):
-            _, episode = self._balancer.choose({(phase, name): 1.0 for name in causes[phase]}, [])
-            chosen_episodes.append(episode)
-            if self._is_maintenance(phase) and AFTER_MAINTENANCE in episodes:
-                chosen_episodes.append(AFTER_MAINTENANCE)
+            _, scenario = self._balancer.choose({(phase, name): 1.0 for name in causes[phase]}, [])
+            chosen_scenarios.append(scenario)
+            if self._is_maintenance(phase) and AFTER_MAINTENANCE in scenarios:
+                chosen_scenarios.append(AFTER_MAINTENANCE)
             crashes += self._choose_in_phase(phase, CRASHES_PER_PHASE, promised_kinds, nodes)
         # Unless servers are known to sync often, they may reach no crash point. One that never syncs needs a crash.
-        may_not_crash = not (chosen_episodes or self.catalog.has_frequent_sync or self._is_simulated)
-        crashing = [name for name in episodes if not find_episode(name).kinds.isdisjoint(promised_kinds)]
+        may_not_crash = not (chosen_scenarios or self.catalog.has_frequent_sync or self._is_simulated)
+        crashing = [name for name in scenarios if not find_scenario(name).kinds.isdisjoint(promised_kinds)]
         if may_not_crash and crashing:
-            _, episode = self._balancer.choose({(SERVING, name): 1.0 for name in crashing}, [])
-            chosen_episodes.append(episode)
-        return crashes, list(dict.fromkeys(chosen_episodes))
+            _, scenario = self._balancer.choose({(SERVING, name): 1.0 for name in crashing}, [])
+            chosen_scenarios.append(scenario)
+        return crashes, list(dict.fromkeys(chosen_scenarios))
 
     def _choose_phases(self, phases: Collection[str]) -> list[str]:
         """Choose the product's maintenance operations first, which are short and which no other round interrupts."""
@@ -321,18 +321,18 @@ class CrashDraws:
         return list(dict.fromkeys(crash.trigger.describe() for crash in crashes))
 
 
-def repeat_causes(episodes: Sequence[str], crashes: Collection[Crash]) -> list[str]:
-    """Repeat each episode that is itself a phase in which crashes wait. Only one of them strikes each time."""
+def repeat_causes(scenarios: Sequence[str], crashes: Collection[Crash]) -> list[str]:
+    """Repeat each scenario that is itself a phase in which crashes wait. Only one of them strikes each time."""
     phases = {crash.trigger.phase for crash in crashes}
-    causes = [name for name in episodes if name in phases]
-    return [*causes * CRASHES_PER_PHASE, *(name for name in episodes if name not in causes)]
+    causes = [name for name in scenarios if name in phases]
+    return [*causes * CRASHES_PER_PHASE, *(name for name in scenarios if name not in causes)]
 
 
-def find_causes(episodes: Sequence[str], *, is_simulated: bool) -> dict[str, list[str]]:
-    """Return those of the episodes that cause a phase, by that phase. A simulated fault is never a phase."""
+def find_causes(scenarios: Sequence[str], *, is_simulated: bool) -> dict[str, list[str]]:
+    """Return those of the scenarios that cause a phase, by that phase. A simulated fault is never a phase."""
     causes: dict[str, list[str]] = {}
-    for name in episodes:
-        phase = find_episode(name).causes
+    for name in scenarios:
+        phase = find_scenario(name).causes
         if phase in PHASES or (phase and not is_simulated):
             causes.setdefault(phase, []).append(name)
     return causes

@@ -1,10 +1,10 @@
-"""Draws the faults of a round of a hunt: a few episodes, and the conditions under which they happen.
+"""Draws the faults of a round of a hunt: a few scenarios, and the conditions under which they happen.
 
-Every fault type that the environment or the system has is drawn, and its facts say how. Most kinds are part of an
-episode, or are an episode of their own. But a slow link, a wrong clock or a failing disk does little by itself. Such a
-*condition* begins in the second half of a round, and lies under whichever episodes come then:
+Every fault type that the environment or the system has is drawn, and its facts say how. Most kinds are part of a
+scenario, or are a scenario of their own. But a slow link, a wrong clock or a failing disk does little by itself. Such a
+*condition* begins in the second half of a round, and lies under whichever scenarios come then:
 
-    episodes    ├─cut-leader─┤ ├─power-all─┤ ├─kill-leader─┤ ├─cut-leader─┤ ├─power-all─┤
+    scenarios    ├─partition-leader─┤ ├─power-all─┤ ├─kill-leader─┤ ├─partition-leader─┤ ├─power-all─┤
     conditions                                        ├──────────── latency ─────────────┤
                                                                ├─ disk-error ─┤
 
@@ -25,8 +25,8 @@ from splitbrain.harness.campaigns.hunt.settings import find_plan_option
 from splitbrain.harness.campaigns.hunt.setups import is_race
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
 from splitbrain.harness.faults.disk import nodes_to_damage
-from splitbrain.harness.faults.schedule.episodes import EPISODES, MINOR, find_episode, list_feasible
-from splitbrain.harness.runs.default_faults import FIRST_EPISODES, drop_unasked_kills
+from splitbrain.harness.faults.schedule.scenarios import MINOR, SCENARIOS, find_scenario, list_feasible
+from splitbrain.harness.runs.default_faults import FIRST_SCENARIOS, drop_unasked_kills
 from splitbrain.harness.runs.promises import find_judged, find_promised, may_kill_all
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.interfaces.protocols import CLIENTS, TRACER, Tunable
@@ -36,7 +36,7 @@ from splitbrain.verdicts.fault_facts import name_fault
 
 NO_FAULTS: Final = "no faults"
 PRODUCTIVE: Final = 1.5
-"""Multiplies the weight of the episodes of a default run, and of a system's own faults, which no other test has."""
+"""Multiplies the weight of the scenarios of a default run, and of a system's own faults, which no other test has."""
 WITHOUT_CRASH: Final = 2.5
 """Multiplies it again if it kills nobody, on real nodes. There, crash points and their causes bring kills enough."""
 MACHINE: Final = "machine"
@@ -46,10 +46,10 @@ UNPROMISED: Final = 0.15
 """The weight of a condition under which nothing is promised. Only a crash can be a finding then."""
 UNPROMISED_ROUND: Final = "nothing is promised"
 PROMISED_ROUNDS: Final = {"something is promised": 9.0, UNPROMISED_ROUND: 1.0}
-"""Likewise, the weights of whole rounds, if some episodes or kinds leave nothing promised."""
+"""Likewise, the weights of whole rounds, if some scenarios or kinds leave nothing promised."""
 OPENINGS: Final = ("kill-all", "power-all")
 CRASH_FIRST: Final = "all nodes crash first"
-OPENING_ROUNDS: Final = {CRASH_FIRST: 1.0, "any episode comes first": 2.0}
+OPENING_ROUNDS: Final = {CRASH_FIRST: 1.0, "any scenario comes first": 2.0}
 """A new cluster has no snapshot and has seen no second election, so it recovers from its first log alone. Any other
 fault may end that state, and a real hunt has too few rounds to begin with such a crash by chance."""
 CONDITION_BEGINS: Final = (0.5, 0.65)
@@ -60,18 +60,18 @@ RESTART_AT: Final = 0.92
 """When servers are restarted after such a condition."""
 
 
-def choose_kinds(test: Test, user_fields: Collection[str], *, uses_episodes: bool) -> tuple[str, ...]:
+def choose_kinds(test: Test, user_fields: Collection[str], *, uses_scenarios: bool) -> tuple[str, ...]:
     """Choose the fault types for a user who has named none: all that this test can get without lasting harm."""
     kinds = []
     for name, reason in _find_obstacles(test).items():
         kind = find_fault(name)
         lasts = kind.damage == "permanent" or kind.changes_members
         # Only a condition spares a majority. And running servers that the user has lent us must stay as they are.
-        is_too_harmful = lasts and (not uses_episodes or test.environment.attaches)
+        is_too_harmful = lasts and (not uses_scenarios or test.environment.attaches)
         may_change_users_data = bool(kind.system) and test.environment.attaches  # as a compaction does
         if not reason and not is_too_harmful and not may_change_users_data and not kind.is_tailored:
             kinds.append(name)
-    if test.plan.nodes == 1 or not uses_episodes:
+    if test.plan.nodes == 1 or not uses_scenarios:
         return drop_unasked_kills(test, kinds, user_fields)
     return tuple(kinds)
 
@@ -79,7 +79,7 @@ def choose_kinds(test: Test, user_fields: Collection[str], *, uses_episodes: boo
 def describe_missing_kinds(test: Test) -> list[str]:
     """Name the fault types that a test's plan does not have, with a sentence for each reason."""
     by_reason = defaultdict(list)
-    kinds = set(test.plan.nemesis).union(*(find_episode(name).kinds for name in test.plan.episodes))
+    kinds = set(test.plan.nemesis).union(*(find_scenario(name).kinds for name in test.plan.scenarios))
     for name, reason in _find_obstacles(test).items():
         if name not in kinds and not find_fault(name).is_tailored:
             by_reason[reason or "add them to --nemesis"].append(name)
@@ -94,7 +94,7 @@ def _find_obstacles(test: Test) -> dict[str, str]:
     obstacles = {}
     own_kinds = {name: find_fault(name) for name in test.plan.list_own_faults()}
     for name, kind in (usable_faults() | own_kinds).items():
-        if not kind.system_needs <= of_system or find_episode(name).nodes_min > test.plan.nodes:
+        if not kind.system_needs <= of_system or find_scenario(name).nodes_min > test.plan.nodes:
             continue
         obstacles[name] = kind.why_lacking(lacking)
         if not obstacles[name] and not kind.needs <= environment.faults | of_system:
@@ -108,44 +108,44 @@ class FaultDraws:
     """The faults that the rounds of a hunt may have.
 
     Attributes:
-        uses_episodes: Whether rounds draw episodes and conditions. If not, they draw fault types for `nemesis`.
-        names: The episodes or fault types that rounds draw from, the most productive first.
-        conditions: The fault types that lie under episodes.
+        uses_scenarios: Whether rounds draw scenarios and conditions. If not, they draw fault types for `nemesis`.
+        names: The scenarios or fault types that rounds draw from, the most productive first.
+        conditions: The fault types that lie under scenarios.
         ignores_promises: Whether all faults count as promised, because none is. Servers must still not crash.
     """
 
-    def __init__(self, test: Test, *, may_use_episodes: bool) -> None:
+    def __init__(self, test: Test, *, may_use_scenarios: bool) -> None:
         """Take the user's test, whose plan names all fault types that rounds may have."""
         plan = test.plan
-        self._is_listed = bool(plan.episodes) or plan.faults is not None
+        self._is_listed = bool(plan.scenarios) or plan.faults is not None
         self._attaches = test.environment.attaches
         self._list_feasible = cache(list_feasible)
-        self._find_episode = cache(find_episode)
+        self._find_scenario = cache(find_scenario)
         self._promised: dict[Hashable, bool] = {}  # caches `is_promised`
-        self.uses_episodes = may_use_episodes
+        self.uses_scenarios = may_use_scenarios
         self.conditions: list[str] = []
         self.ignores_promises = False
 
         feasible = list_feasible(
             plan.nemesis, nodes=plan.nodes, keeps_data=may_kill_all(test), has_roles=plan.has_roles
         )
-        if plan.episodes:
-            self.names = list(plan.episodes)
-        elif may_use_episodes and feasible:
-            first = [name for name in FIRST_EPISODES if name in feasible]
-            episodes = [name for name in feasible if name in EPISODES or not find_fault(name).is_condition]
-            # Conditions with nothing to lie under become episodes themselves.
-            self.names = list(dict.fromkeys([*first, *episodes])) or feasible
+        if plan.scenarios:
+            self.names = list(plan.scenarios)
+        elif may_use_scenarios and feasible:
+            first = [name for name in FIRST_SCENARIOS if name in feasible]
+            scenarios = [name for name in feasible if name in SCENARIOS or not find_fault(name).is_condition]
+            # Conditions with nothing to lie under become scenarios themselves.
+            self.names = list(dict.fromkeys([*first, *scenarios])) or feasible
             self.conditions = [name for name in feasible if name not in self.names]
         else:
-            self.uses_episodes = False
+            self.uses_scenarios = False
             self.names = list(plan.nemesis) or [NO_FAULTS]
 
     def add_names_of(self, test: Test) -> None:
-        """Add the episodes and conditions that only this other test survives."""
-        if not self.uses_episodes or self._is_listed:
+        """Add the scenarios and conditions that only this other test survives."""
+        if not self.uses_scenarios or self._is_listed:
             return
-        other = FaultDraws(test, may_use_episodes=True)
+        other = FaultDraws(test, may_use_scenarios=True)
         self.names = list(dict.fromkeys([*self.names, *other.names]))
         self.conditions = list(dict.fromkeys([*self.conditions, *other.conditions]))
 
@@ -167,7 +167,7 @@ class FaultDraws:
         if self._is_listed or names == [NO_FAULTS]:
             return list(names)
         plan = test.plan
-        if not self.uses_episodes:
+        if not self.uses_scenarios:
             return [name for name in names if name in plan.nemesis]
         feasible = self._list_feasible(
             plan.nemesis, nodes=plan.nodes, keeps_data=may_kill_all(test), has_roles=plan.has_roles
@@ -176,13 +176,13 @@ class FaultDraws:
 
     def find_kinds(self, names: Collection[str]) -> frozenset[str]:
         """Return the fault types that some of the `names` or `conditions` inject."""
-        if self.uses_episodes:
-            return frozenset(kind for name in names for kind in self._find_episode(name).kinds)
+        if self.uses_scenarios:
+            return frozenset(kind for name in names for kind in self._find_scenario(name).kinds)
         return frozenset(names) - {NO_FAULTS}
 
     def has_lag(self, names: Collection[str]) -> bool:
         """Whether one of these `names` lets a follower fall behind, which takes many writes."""
-        return self.uses_episodes and any(self._find_episode(name).causes == CATCH_UP for name in names)
+        return self.uses_scenarios and any(self._find_scenario(name).causes == CATCH_UP for name in names)
 
     def is_promised(self, test: Test, kinds: Collection[str]) -> bool:
         """Whether a test promises anything under these fault types together."""
@@ -209,20 +209,20 @@ class FaultDraws:
             # The round has crash points. No server promises to survive a crash while it first makes its files.
             candidates = [name for name in candidates if not self._adds_members(name)]
             candidates = [name for name in candidates if not needs_tracer(self.find_kinds([name]))]
-            # What a crash did to a follower often shows only once it leads, as it may after an episode of the table.
-            candidates = [name for name in candidates if name in EPISODES] or candidates
+            # What a crash did to a follower often shows only once it leads, as it may after a scenario of the table.
+            candidates = [name for name in candidates if name in SCENARIOS] or candidates
             count = max(count, len(required) + 1)
         names = self._choose_opening(test, candidates, required, picks)
-        main_kinds = [] if self.uses_episodes else [name for name in candidates if self._weigh(name) >= PRODUCTIVE]
+        main_kinds = [] if self.uses_scenarios else [name for name in candidates if self._weigh(name) >= PRODUCTIVE]
         if main_kinds:  # the lesser kinds do little without a cut or a crash
             names.append(picks.choose_fault(dict.fromkeys(main_kinds, PRODUCTIVE)))
-        prefers_cuts = self.uses_episodes and not test.environment.is_simulated
+        prefers_cuts = self.uses_scenarios and not test.environment.is_simulated
         while len(names) < count:
             kinds = self.find_kinds(names)
             weights = {}
             for name in candidates:
                 if name not in names and self.is_promised(test, kinds | self.find_kinds([name])):
-                    is_preferred = prefers_cuts and name in FIRST_EPISODES and not EPISODES[name].needs_disk
+                    is_preferred = prefers_cuts and name in FIRST_SCENARIOS and not SCENARIOS[name].needs_disk
                     weights[name] = self._weigh(name) * (WITHOUT_CRASH if is_preferred else 1.0)
             if not weights:
                 break
@@ -257,16 +257,16 @@ class FaultDraws:
     def _weigh(self, name: str) -> float:
         if name == NO_FAULTS:
             return 1.0
-        if name in EPISODES:
-            return EPISODES[name].weight * (PRODUCTIVE if name in FIRST_EPISODES else 1.0)
+        if name in SCENARIOS:
+            return SCENARIOS[name].weight * (PRODUCTIVE if name in FIRST_SCENARIOS else 1.0)
         kind = find_fault(name)
         if kind.system_needs or kind.is_own:
             return PRODUCTIVE
         if self._attaches and CLIENTS in kind.needs:  # such servers are often applications, whose callers retry
             return 1.0
-        if not self.uses_episodes and kind.is_instant:
+        if not self.uses_scenarios and kind.is_instant:
             return PRODUCTIVE
-        return MINOR  # the table's episodes cut, crash and pause in more ways
+        return MINOR  # the table's scenarios cut, crash and pause in more ways
 
     def choose_conditions(self, test: Test, kinds: Collection[str], picks: Picks, *, has_crashes: bool) -> list[str]:
         """Choose at most one condition of each family, for a round whose other faults are of these `kinds`.
@@ -300,16 +300,16 @@ class FaultDraws:
         """What `names` are, in the plural; "" if rounds have no faults."""
         if self.names == [NO_FAULTS]:
             return ""
-        return "episodes" if self.uses_episodes else "fault types"
+        return "scenarios" if self.uses_scenarios else "fault types"
 
     def explain(self, name: str) -> tuple[str, str]:
         """Return what reports call one of the `names` or `conditions`, and a sentence about what happens."""
         if name == NO_FAULTS:
             return name, ""
-        if not self.uses_episodes or name in self.conditions:
+        if not self.uses_scenarios or name in self.conditions:
             return name, find_fault(name).summary
-        if name in EPISODES:
-            return name, registry.summary(EPISODES[name].build)
+        if name in SCENARIOS:
+            return name, registry.summary(SCENARIOS[name].build)
         summary = find_fault(name).summary
         return f"single {name_fault(name)}", f"One {name_fault(name)}, of the leader or of any node: {summary}."
 

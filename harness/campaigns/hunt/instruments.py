@@ -34,7 +34,7 @@ from splitbrain.verdicts.verdict import FAILED
 TRACER: Final = "strace"
 FAKETIME: Final = "libfaketime"
 SHORTEST_S: Final = 15.0
-"""The waits within episodes are bounded by shares of the main phase, so a shorter one would change them."""
+"""The waits within scenarios are bounded by shares of the main phase, so a shorter one would change them."""
 START_S: Final = 15.0
 """A server that exits so soon after it was started has probably not finished its recovery."""
 NEEDS_CRASH_POINT: Final = (
@@ -123,11 +123,11 @@ def without_tracer(plan: Plan) -> Plan:
 
 
 def without_faketime(plan: Plan) -> Plan:
-    """Return the plan without its clock faults, and without the episodes that have one."""
+    """Return the plan without its clock faults, and without the scenarios that have one."""
     if plan.faults is None:
         return replace(plan, nemesis=tuple(kind for kind in plan.nemesis if not _shifts_clocks(kind)))
-    episodes = {fault.episode for fault in plan.faults if _shifts_clocks(fault.kind)} - {""}
-    faults = [fault for fault in plan.faults if not _shifts_clocks(fault.kind) and fault.episode not in episodes]
+    scenarios = {fault.scenario for fault in plan.faults if _shifts_clocks(fault.kind)} - {""}
+    faults = [fault for fault in plan.faults if not _shifts_clocks(fault.kind) and fault.scenario not in scenarios]
     return replace(plan, faults=tuple(faults))
 
 

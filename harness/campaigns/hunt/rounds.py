@@ -51,8 +51,8 @@ class Draw:
     """What a round tries.
 
     Attributes:
-        faults: The names of its episodes, or of its fault types.
-        conditions: The kinds of the faults that lie under its episodes.
+        faults: The names of its scenarios, or of its fault types.
+        conditions: The kinds of the faults that lie under its scenarios.
         crashes: Its crash points, in words.
         settings: The values of the server's settings.
         columns: Everything else that varies between rounds, including these settings.
@@ -73,7 +73,7 @@ class Draw:
     picks: tuple[Hashable, ...] = ()
 
     def describe(self, *, briefly: bool = False) -> str:
-        """Return text such as "cut-leader, kill-all; workload register". With `briefly`, it names no crash point."""
+        """Return text such as "partition-leader, kill-all; workload register". With `briefly`, it names no crash point."""
         crashes = self.crashes
         if briefly and crashes:
             crashes = ("crashes at file operations",)
@@ -140,8 +140,8 @@ class RoundFacts:
 
     Attributes:
         broken: The anomalies that break a promise, the most severe kind first.
-        happened: The episodes, fault types and crash points that took effect, named as the rows of the grid.
-        unfinished: Its last episode, which its end may have cut short; "" if that had come before, or there was none.
+        happened: The scenarios, fault types and crash points that took effect, named as the rows of the grid.
+        unfinished: Its last scenario, which its end may have cut short; "" if that had come before, or there was none.
         crashes: The crashes at crash points that took effect, in words.
         states: The states that it reached (`states.py`).
         signs: What else it made the system do (`novelty.py`).
@@ -335,7 +335,7 @@ def _find_problem(result: Result, recovery_gap: Gap | None) -> Problem | None:
 
 
 def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:
-    """Name each fault that took effect by its episode, or else by its crash point, or else by its kind."""
+    """Name each fault that took effect by its scenario, or else by its crash point, or else by its kind."""
     names = []
     for window in fault_windows(events):
         if not window.had_effect:
@@ -343,8 +343,8 @@ def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:
         name = window.kind
         if plan.faults is not None:
             fault = _find_planned(plan.faults, window, events)
-            if fault.episode:
-                name, _, _ = fault.episode.partition("#")  # "cut-leader#2" is an instance of "cut-leader"
+            if fault.scenario:
+                name, _, _ = fault.scenario.partition("#")  # "partition-leader#2" is an instance of "partition-leader"
             elif fault.after is not None and (fault.after.file or fault.after.is_file_call):
                 name = fault.after.describe()
         names.append(name)
@@ -352,10 +352,10 @@ def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:
 
 
 def _name_unfinished(plan: Plan, events: Sequence[Op]) -> str:
-    """Name the last episode that has begun, unless the same had come earlier in the round."""
+    """Name the last scenario that has begun, unless the same had come earlier in the round."""
     if plan.faults is None:
         return ""
-    instances = dict.fromkeys(_find_planned(plan.faults, window, events).episode for window in fault_windows(events))
+    instances = dict.fromkeys(_find_planned(plan.faults, window, events).scenario for window in fault_windows(events))
     names = [instance.partition("#")[0] for instance in instances if instance]
     return names[-1] if names and names.count(names[-1]) == 1 else ""
 

@@ -16,7 +16,7 @@ from splitbrain.base.errors import PlanError
 from splitbrain.base.words import join_words
 from splitbrain.harness.campaigns.hunt.balancer import Picks
 from splitbrain.harness.campaigns.hunt.settings import Configuration, PromiseDraws, find_plan_option, label_option
-from splitbrain.harness.faults.schedule.episodes import find_episode
+from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.runs.promises import may_kill_all
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.interfaces.protocols import Counted
@@ -47,7 +47,7 @@ OWN_WORKLOAD: Final = 2.5
 USUAL_SIZE: Final = 6.0
 SIZES: Final = {1: 1.3, 3: 2.0, 5: 0.9}
 """The weight of each other number of nodes. A single node has no replica that could hide what its disk has lost."""
-SIZING_FIELDS: Final = frozenset({"nodes", "faults", "episodes", "operations", "target"})
+SIZING_FIELDS: Final = frozenset({"nodes", "faults", "scenarios", "operations", "target"})
 """The fields of a plan that name the nodes, or are written for their number."""
 """With these, a user says what must hold with the settings as they are."""
 UNUSUAL_OPTIONS: Final = 2.5
@@ -130,7 +130,7 @@ class SetupDraws:
             options |= {find_plan_option(self._test, name): value for name, value in setup.configuration}
             fields = {**self._fields, "workload": setup.workload, "options": options | dict(setup.options)}
             if setup.nodes != plan.nodes:
-                kinds = tuple(kind for kind in plan.nemesis if find_episode(kind).nodes_min <= setup.nodes)
+                kinds = tuple(kind for kind in plan.nemesis if find_scenario(kind).nodes_min <= setup.nodes)
                 fields |= {"nodes": setup.nodes, "nemesis": kinds}
             test = resolve(fields, base_image=self._test.base_image)
         except PlanError:

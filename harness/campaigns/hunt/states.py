@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from splitbrain.harness.faults.schedule.episodes import LAG_WRITES
+from splitbrain.harness.faults.schedule.scenarios import LAG_WRITES
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.history.faults import fault_windows
 from splitbrain.interfaces.options import unprefix_options
@@ -96,7 +96,7 @@ class ReachedStates:
         """Name the states that no round has reached, in a sentence; "" if there is none.
 
         Args:
-            phases: The phases that the hunt's episodes can cause.
+            phases: The phases that the hunt's scenarios can cause.
         """
         others = [phase for phase in phases if phase not in PHASES]
         wanted = [name_crash(phase) for phase in (START, *others)]

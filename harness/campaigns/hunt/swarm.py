@@ -37,7 +37,7 @@ from splitbrain.harness.campaigns.hunt.states import ReachedStates
 from splitbrain.harness.clients.choices import reopen
 from splitbrain.harness.faults.blind_spots import BUGS, describe_blind_spots
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
-from splitbrain.harness.faults.schedule.episodes import draw_episodes
+from splitbrain.harness.faults.schedule.scenarios import draw_scenarios
 from splitbrain.harness.runs.promises import may_kill_all
 from splitbrain.harness.runs.resolve import Test, can_stop_early, resolve, select
 from splitbrain.history.profile import Profile
@@ -52,13 +52,13 @@ from splitbrain.verdicts.hunt import Column
 SCHEDULERS: Final = {"fifo": 2.0, "random": 2.0, "pct": 1.0}
 PCT_DEPTHS: Final = (2, 3, 4)
 CALM_SHARE: Final = 1 / 3
-"""The share of a race that passes before its first episode. Clients cannot race while the cluster is down."""
+"""The share of a race that passes before its first scenario. Clients cannot race while the cluster is down."""
 UNDECIDED_MAX: Final = 3
 """A value is drawn no more after this many rounds without a decision, if it never had one and another value did."""
-FAULT_FIELDS: Final = frozenset({"nemesis", "faults", "episodes"})
+FAULT_FIELDS: Final = frozenset({"nemesis", "faults", "scenarios"})
 """The fields of a plan with which a user chooses the faults."""
 FAULT_TUNING_FIELDS: Final = frozenset({"faults", "target", "partition", "interval_s", "duration_s"})
-"""The fields that rule out episodes, which choose their own targets and times."""
+"""The fields that rule out scenarios, which choose their own targets and times."""
 
 
 def _choose_options_for_faults(test: Test, fields: Fields) -> dict[str, Setting]:
@@ -74,7 +74,7 @@ def _choose_options_for_faults(test: Test, fields: Fields) -> dict[str, Setting]
 def _are_faults_tuned(test: Test, fields: Fields) -> bool:
     """Whether the targets and times of faults are given.
 
-    Most defaults of a system only slow the usual faults down to its pace, which episodes find by themselves.
+    Most defaults of a system only slow the usual faults down to its pace, which scenarios find by themselves.
     """
     defaults = test.system.defaults
     has_only_own_faults = all(find_fault(kind).system for kind in test.plan.nemesis)
@@ -92,7 +92,7 @@ class Swarm:
         test: What the user described, with all fault types that rounds may have.
         plan: Its plan, with the choices in its commands still open.
         profile: The pace of the system, as far as it is known.
-        faults: The episodes, conditions or fault types that rounds draw from.
+        faults: The scenarios, conditions or fault types that rounds draw from.
     """
 
     def __init__(self, fields: Fields, base_image: str | None = None) -> None:
@@ -109,12 +109,12 @@ class Swarm:
         self._spares_majority = (
             FAULT_TUNING_FIELDS.isdisjoint(fields) and not described.system.lifecycle.may_lose_majority
         )
-        may_use_episodes = not self._spares_majority and not _are_faults_tuned(described, fields)
+        may_use_scenarios = not self._spares_majority and not _are_faults_tuned(described, fields)
         if FAULT_FIELDS.isdisjoint(self._user_fields):
             if options := _choose_options_for_faults(described, fields):
                 all_fields["options"] = {**fields.get("options", {}), **options}
                 described = resolve(all_fields, base_image=base_image)
-            all_fields["nemesis"] = choose_kinds(described, self._user_fields, uses_episodes=may_use_episodes)
+            all_fields["nemesis"] = choose_kinds(described, self._user_fields, uses_scenarios=may_use_scenarios)
         self._typed_options = fields.get("options", {})
         self._is_length_set = "time_limit_s" in fields
         self.test = resolve(all_fields, base_image=base_image)
@@ -123,7 +123,7 @@ class Swarm:
 
         # What rounds can draw.
         self._balancer = Balancer()
-        self.faults = FaultDraws(self.test, may_use_episodes=may_use_episodes)
+        self.faults = FaultDraws(self.test, may_use_scenarios=may_use_scenarios)
         self._setups = SetupDraws(self.test, all_fields, self._user_fields, self.faults.has_useful)
         if not self._setups.tests and FAULT_FIELDS.isdisjoint(fields):
             self.faults.ignores_promises = True
@@ -137,7 +137,7 @@ class Swarm:
         if self._setups.durable_test is not None:
             self.faults.add_names_of(self._setups.durable_test)
         is_simulated = self.test.environment.is_simulated
-        self._has_long_rounds = self.faults.uses_episodes and not is_simulated
+        self._has_long_rounds = self.faults.uses_scenarios and not is_simulated
         self._settings = SettingDraws(self.test, self.plan, self._typed_options)
         self._loads = LoadDraws(self.test, self.choose_length_s(), fields)
         self._crashes = CrashDraws(
@@ -174,7 +174,7 @@ class Swarm:
 
     def _list_crash_kinds(self) -> list[str]:
         available = available_faults(self.test.build_environment(), self.plan.options)
-        chooses_times = self.faults.uses_episodes or self._spares_majority
+        chooses_times = self.faults.uses_scenarios or self._spares_majority
         if not (chooses_times and CRASH_POINTS in available and self._keeps_data):
             return []
         return sorted(kind for kind in self.plan.nemesis if find_fault(kind).is_plain_crash)
@@ -194,7 +194,7 @@ class Swarm:
     # ── drawing ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def choose_length_s(self) -> float:
-        """Return the length of the next round's main phase: enough for its episodes, unless the user has set it."""
+        """Return the length of the next round's main phase: enough for its scenarios, unless the user has set it."""
         if self._is_length_set:
             return self.plan.time_limit_s
         return lengths.choose_length_s(self.profile, self.test.system.lifecycle.elect_s, is_long=self._has_long_rounds)
@@ -245,17 +245,17 @@ class Swarm:
         )
 
         changes: dict[str, Any] = {"seed": seed, "time_limit_s": length_s, **load}
-        if self.faults.uses_episodes:
-            episodes = self._plan_episodes(test, plan, repeat_causes(fault_names, crashes), length_s, random)
-            if episodes and is_race(picks):
-                episodes[0] = msgspec.structs.replace(episodes[0], at_s=round(CALM_SHARE * length_s, 3))
+        if self.faults.uses_scenarios:
+            scenarios = self._plan_scenarios(test, plan, repeat_causes(fault_names, crashes), length_s, random)
+            if scenarios and is_race(picks):
+                scenarios[0] = msgspec.structs.replace(scenarios[0], at_s=round(CALM_SHARE * length_s, 3))
             changes["faults"] = (
-                *episodes,
+                *scenarios,
                 *self._crashes.plan(crashes, length_s, random),
                 *(plan_condition(name, plan.node_names(), seed, length_s, random) for name in conditions),
                 *(plan_restart(conditions, length_s) if self._may_restart_all(test, {*kinds, *conditions}) else ()),
             )
-            changes["episodes"] = ()
+            changes["scenarios"] = ()
             changes["combine"] = True
         elif crashes:
             changes["faults"] = tuple(self._crashes.plan(crashes, length_s, random))
@@ -286,12 +286,12 @@ class Swarm:
         )
         return msgspec.structs.replace(plan, **changes), draw
 
-    def _plan_episodes(
+    def _plan_scenarios(
         self, test: Test, plan: Plan, names: list[str], length_s: float, random: Random
     ) -> list[PlannedFault]:
         lag_writes = self._states.choose_lag_writes(test.system, plan)
         faults = []
-        for fault in draw_episodes(names, self.profile, length_s, random, lag_writes=lag_writes):
+        for fault in draw_scenarios(names, self.profile, length_s, random, lag_writes=lag_writes):
             waits_in_vain = plan.nodes == 1 and fault.until in ("elected", "served")  # it has no successor
             faults.append(msgspec.structs.replace(fault, until="") if waits_in_vain else fault)
         return faults
@@ -376,7 +376,7 @@ class Swarm:
             if "server" in self.plan.options:
                 reason = "nothing says that the system keeps its data: give your server {data}, or promise durability"
             sentences.append(f"Bugs in recovery from the disk cannot show, because {reason}.")
-        if self.faults.uses_episodes and self._keeps_data:
+        if self.faults.uses_scenarios and self._keeps_data:
             phases = list(find_causes(self.faults.names, is_simulated=self.test.environment.is_simulated))
             if unreached := self._states.describe_unreached(phases, has_followers=self.plan.nodes > 1):
                 sentences.append(unreached)
@@ -384,7 +384,7 @@ class Swarm:
         if self._keeps_data and "until restarted" in damages and "kill" not in self.plan.nemesis:
             sentences.insert(0, "A write lost to a disk error may go unnoticed until a restart: add kill to --nemesis.")
         if self._spares_majority:
-            sentences.append("Not tested: episodes and crashes of all nodes, because the system must keep a majority.")
+            sentences.append("Not tested: scenarios and crashes of all nodes, because the system must keep a majority.")
         if self._crashes.is_tracer_harmful:
             sentences.append("Not tested: crash points, because the servers fail when they are traced.")
         sentences += describe_missing_kinds(self.test)
@@ -398,7 +398,7 @@ class Swarm:
         return [*sentences, *self._setups.describe_blind_spots()]
 
     def _list_unpromised(self) -> list[str]:
-        """List the episodes or kinds under which no workload has a promise to test."""
+        """List the scenarios or kinds under which no workload has a promise to test."""
         first, *others = [self.faults.list_unpromised(test) for test in self._setups.tests.values()]
         return [name for name in first if all(name in other for other in others)]
 

@@ -1,10 +1,10 @@
 """Represents a run's faults and operations as plain lists, so that a run can be edited and repeated.
 
 - `sampling`   turns a plan that names fault types into a list of faults
-- `episodes`   the table of short chains of aimed faults, from which the default run and hunts draw
+- `scenarios`   the table of short chains of aimed faults, from which the default run and hunts draw
 - `validation` checks the lists before the run
 - `script`     the generator that executes a list of faults
-- `pacing`     measures how fast the system elects and recovers, which episodes wait for
+- `pacing`     measures how fast the system elects and recovers, which scenarios wait for
 - `operations` the generator that executes a list of client operations
 - `triggers`   counts events of nodes and clients, and fires triggers
 - `overtime`   extends the main phase until every fault type has happened

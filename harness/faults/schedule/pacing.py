@@ -1,8 +1,8 @@
-"""Measures how fast a system elects and recovers, so that episodes can keep its pace.
+"""Measures how fast a system elects and recovers, so that scenarios can keep its pace.
 
-    cut the leader ├── successor elected ── its first write ── duration_s ──┤ first write ── pause ──├ next episode
+    cut the leader ├── successor elected ── its first write ── duration_s ──┤ first write ── pause ──├ next scenario
 
-The system serves when a write is acknowledged. After a long outage, the next episode pauses about as long. So a system
+The system serves when a write is acknowledged. After a long outage, the next scenario pauses about as long. So a system
 that recovers slowly gets fewer faults, and still has time to serve. On real nodes, where seconds count, that pause ends
 once the cluster has worked again: all nodes that took writes before take them again. A new cluster gets such a pause
 too, since it may be slow at first. Every wait is bounded, so even a system that never elects or recovers gets faults.
@@ -25,7 +25,7 @@ ELECTION_NS_MAX: Final = 120 * SECOND_NS
 USUAL_OUTAGE_NS: Final = SECOND_NS
 """An outage up to this length causes no extra pause."""
 REST_DECAY: Final = 2 / 3
-"""The share of an extra pause that is kept for the next episode. Otherwise long and short pauses would alternate."""
+"""The share of an extra pause that is kept for the next scenario. Otherwise long and short pauses would alternate."""
 RESTED_WRITES: Final = 30
 """How many writes a real cluster must acknowledge before an extra pause ends early."""
 HIDDEN_ELECTION_SHARE: Final = 0.2
@@ -38,12 +38,12 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         wait_max_ns: The limit of every wait.
         elect_ns: How long to wait for a successor.
-        recover_ns: How long to wait for service after an episode.
+        recover_ns: How long to wait for service after a scenario.
         elects: Whether the system replaces a leader by itself.
         longest_election_ns: None before the first election.
         written_ns: When the last write was acknowledged.
         outage_ns: The longest time between two acknowledged writes since the last recovery.
-        rest_ns: The extra pause before the next episode, because of recent outages.
+        rest_ns: The extra pause before the next scenario, because of recent outages.
         may_cut_rest: Whether that pause ends once the cluster has worked again.
         recoveries: How often the system has begun to serve, including its first write.
         rest_writes, rest_nodes: How many writes were acknowledged since the last recovery, and by which nodes.
@@ -118,7 +118,7 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def with_write_in_pause(self, node: str | None, now_ns: int) -> Pace:
-        """Count a write that this node acknowledged between a recovery and the next episode."""
+        """Count a write that this node acknowledged between a recovery and the next scenario."""
         if not self.may_cut_rest:
             return self
         nodes = self.rest_nodes | {node}

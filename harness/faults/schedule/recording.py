@@ -59,7 +59,7 @@ def _list_faults(faults: Sequence[PlannedFault], events: Sequence[Op]) -> tuple[
     """Cut the list after the last fault that the run tried or waited for, and note what each fault hit.
 
     No earlier fault is removed, so the indexes in the history fit the new list. Faults that never happened can still
-    affect the timing: a failed attempt takes time, and a trigger that never fired, or the episode that was to come
+    affect the timing: a failed attempt takes time, and a trigger that never fired, or the scenario that was to come
     next, keeps the main phase going and has the cluster watched.
     """
     hits: dict[int, str] = {}  # by the index of each fault that was tried
@@ -69,12 +69,12 @@ def _list_faults(faults: Sequence[PlannedFault], events: Sequence[Op]) -> tuple[
             if isinstance(index, int):
                 hits[index] = str(op.value.get("detail", ""))
 
-    last_tried_in_episode = max((index for index in hits if faults[index].episode), default=-1)
-    later_episodes = [fault.episode for fault in faults[last_tried_in_episode + 1 :] if fault.episode]
-    next_episode = later_episodes[0] if later_episodes else None
+    last_tried_in_scenario = max((index for index in hits if faults[index].scenario), default=-1)
+    later_scenarios = [fault.scenario for fault in faults[last_tried_in_scenario + 1 :] if fault.scenario]
+    next_scenario = later_scenarios[0] if later_scenarios else None
     kept_count = 0
     for index, fault in enumerate(faults):
-        if index in hits or fault.after is not None or fault.episode == next_episode:
+        if index in hits or fault.after is not None or fault.scenario == next_scenario:
             kept_count = index + 1
 
     kept = []

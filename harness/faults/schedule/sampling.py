@@ -2,7 +2,7 @@
 
 Pauses and durations vary between 0.5 and 1.5 times their mean, so that faults do not synchronize with the system's
 timers. By default one fault is active at a time. With `combine`, each kind has its own schedule, and faults may
-overlap. Every kind that the plan names is drawn at least once. A plan with `episodes` draws those instead.
+overlap. Every kind that the plan names is drawn at least once. A plan with `scenarios` draws those instead.
 
 >>> from splitbrain.plan import Plan
 >>> from splitbrain.randomness.streams import Streams
@@ -16,7 +16,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from splitbrain.harness.faults.schedule.episodes import FAULTS_MAX, draw_episodes, find_episode
+from splitbrain.harness.faults.schedule.scenarios import FAULTS_MAX, draw_scenarios, find_scenario
 from splitbrain.history.profile import Profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault, split_target
@@ -29,9 +29,9 @@ def draw_faults(plan: Plan, streams: Streams) -> tuple[PlannedFault, ...]:
         return plan.faults
     if not plan.nemesis or split_target(plan.target)[0] == "none":
         return ()
-    episodes = [name for name in plan.episodes if find_episode(name).kinds.issubset(plan.nemesis)]
-    if episodes:
-        return draw_episodes(episodes, Profile(), plan.time_limit_s, streams.stream("schedule"))
+    scenarios = [name for name in plan.scenarios if find_scenario(name).kinds.issubset(plan.nemesis)]
+    if scenarios:
+        return draw_scenarios(scenarios, Profile(), plan.time_limit_s, streams.stream("schedule"))
     if not plan.combine:
         return tuple(_draw_sequence(plan, plan.nemesis, streams.stream("schedule")))
     faults = []

@@ -8,9 +8,9 @@ A fault waits for one of three things (`plan/script.py` explains the fields):
 
     a time               `at_s`, from the beginning of the main phase
     a trigger            `after`
-    the fault before it  `cue`, in an episode. An episode's first fault waits until the system serves again
+    the fault before it  `cue`, in a scenario. A scenario's first fault waits until the system serves again
 
-The faults of an episode overlap as they are listed. Any other fault waits until none outside an episode is active or,
+The faults of a scenario overlap as they are listed. Any other fault waits until none outside a scenario is active or,
 if faults may overlap, none of its kind. A fault's duration counts from the end of its injection, or from its `until`.
 
 The nemesis does one thing at a time, in chronological order. If several things are overdue, stops come first. What it
@@ -49,7 +49,7 @@ TRIGGERED: Final = "trigger"
 WITHDRAWN: Final = "trigger-withdrawn"
 """Likewise, for a crash point whose fault did not start in time. The fault waits for its trigger again."""
 AUDITING: Final = "auditing"
-"""The `f` of the event that says whether the next episode is to wait for an audit: `{"running": true}`."""
+"""The `f` of the event that says whether the next scenario is to wait for an audit: `{"running": true}`."""
 
 Stage = Literal["waiting", "starting", "in force", "stopping", "over", "given up"]
 
@@ -58,7 +58,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
     """The progress of one fault. Times are on the history's clock; None means not yet.
 
     Attributes:
-        previous: The index of the fault before it in its episode; None if there is none.
+        previous: The index of the fault before it in its scenario; None if there is none.
         triggered_ns, trigger_node: When and where its trigger fired.
         not_before_ns: Its next start or stop is not tried before this time.
         tried_ns: The first attempt to start it.
@@ -102,17 +102,17 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         overlap, keeps_pauses: See `of`.
         refusals_max: How many retries fit into the time that an election may take.
         end_ns: When the main phase ends.
-        states: By index in `faults`, the progress of the current episode's faults, and of those outside episodes.
+        states: By index in `faults`, the progress of the current scenario's faults, and of those outside scenarios.
         next_start, next_stop: The earliest of each, as of the last event; None if no fault has a time.
-        episode: The indexes of the current episode's faults; empty after the last episode.
-        later_episodes: Likewise, for each episode that has not begun.
+        scenario: The indexes of the current scenario's faults; empty after the last scenario.
+        later_scenarios: Likewise, for each scenario that has not begun.
         follows_system: Whether some faults wait for elections and writes. The script then needs `LEADER_SEEN` events.
-        healed_ns: When the previous episode ended.
+        healed_ns: When the previous scenario ended.
         recovered_ns: When a write succeeded after that; None if none has.
-        waits_for_audit: Whether an audit of the replicas holds up the next episode.
+        waits_for_audit: Whether an audit of the replicas holds up the next scenario.
         leaders: The leader that was seen last, or that of each shard.
         is_leader_hidden: Whether no leader can be seen in this system.
-        writers: The processes whose write began after an episode's last start or stop. Only their success shows that
+        writers: The processes whose write began after a scenario's last start or stop. Only their success shows that
             the system serves now.
     """
 
@@ -124,8 +124,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     states: Mapping[int, FaultState]
     next_start: Due | None = None
     next_stop: Due | None = None
-    episode: tuple[int, ...] = ()
-    later_episodes: tuple[tuple[int, ...], ...]
+    scenario: tuple[int, ...] = ()
+    later_scenarios: tuple[tuple[int, ...], ...]
     follows_system: bool
     pace: Pace
     healed_ns: int = 0
@@ -149,24 +149,24 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         """Build the script for a system with this `lifecycle`, and a main phase of this length.
 
         Args:
-            overlap: Whether faults of different kinds may be active at the same time, outside episodes too.
+            overlap: Whether faults of different kinds may be active at the same time, outside scenarios too.
             keeps_pauses: Whether a timed fault that ends late delays the next by as much, once every kind has happened.
             is_real: Whether the nodes are real, so that pauses cost time (`pacing.py`).
         """
-        in_episodes = [index for index, fault in enumerate(faults) if fault.episode]
-        episodes = groupby(in_episodes, key=lambda index: faults[index].episode)
+        in_scenarios = [index for index, fault in enumerate(faults) if fault.scenario]
+        scenarios = groupby(in_scenarios, key=lambda index: faults[index].scenario)
         script = cls(
             faults=tuple(faults),
             overlap=overlap,
             keeps_pauses=keeps_pauses,
             refusals_max=round(lifecycle.elect_s * SECOND_NS / RETRY_NS),
             end_ns=to_ns(time_limit_s),
-            states={index: FaultState() for index, fault in enumerate(faults) if not fault.episode},
-            later_episodes=tuple(tuple(indexes) for _, indexes in episodes),
-            follows_system=bool(in_episodes),
+            states={index: FaultState() for index, fault in enumerate(faults) if not fault.scenario},
+            later_scenarios=tuple(tuple(indexes) for _, indexes in scenarios),
+            follows_system=bool(in_scenarios),
             pace=Pace.of(lifecycle, time_limit_s, is_real=is_real),
         )
-        return script._begin_next_episode(0)._plan_next()
+        return script._begin_next_scenario(0)._plan_next()
 
     # ── what happens next ────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -181,7 +181,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             return BUSY, self
         chosen = self._choose_next(ctx.time_ns)
         if chosen is None:
-            # After the last episode, too, the phase goes on. Healing must begin at the same time whether the clients'
+            # After the last scenario, too, the phase goes on. Healing must begin at the same time whether the clients'
             # operations are drawn or listed, or the run would not repeat.
             if self.follows_system or any(state.stage == "waiting" for state in self.states.values()):
                 return AWAITING_EVENT, self
@@ -228,18 +228,18 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         return replace(self, next_start=min(starts, default=None), next_stop=min(stops, default=None))
 
     def _find_kinds(self, stages: Sequence[Stage]) -> set[str]:
-        """Return the kinds of the faults outside episodes that are in one of these stages."""
+        """Return the kinds of the faults outside scenarios that are in one of these stages."""
         kinds = set()
         for index, state in self.states.items():
-            if state.stage in stages and not self.faults[index].episode:
+            if state.stage in stages and not self.faults[index].scenario:
                 kinds.add(self.faults[index].kind)
         return kinds
 
     def _is_blocked(self, index: int, active_kinds: set[str]) -> bool:
         """Whether another fault must end before this one starts. Two cuts, for example, cannot be told apart."""
         fault = self.faults[index]
-        if fault.episode:
-            unfinished = [other for other in self.episode if other < index and self.states[other].ended_ns is None]
+        if fault.scenario:
+            unfinished = [other for other in self.scenario if other < index and self.states[other].ended_ns is None]
             return any(self.faults[other].kind == fault.kind for other in unfinished)
         if self.overlap:
             return fault.kind in active_kinds
@@ -255,7 +255,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             return state.triggered_ns + to_ns(fault.after.delay_s)
         if state.previous is not None:
             return self._find_start_after(self.states[state.previous], fault)
-        if fault.episode:
+        if fault.scenario:
             return self._find_start_after_recovery(fault)
         return to_ns(fault.at_s)
 
@@ -288,7 +288,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         return state.began_ns + self.pace.wait_max_ns
 
     def _find_start_after_recovery(self, fault: PlannedFault) -> int:
-        """Return when an episode begins: a pause after the system serves again, or after that wait times out."""
+        """Return when a scenario begins: a pause after the system serves again, or after that wait times out."""
         ready_ns = self.recovered_ns
         if ready_ns is None:
             ready_ns = self.healed_ns + self.pace.recover_ns
@@ -316,7 +316,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if fault.until == "lagged":
             return self._find_lagged_ns(state)
         if fault.until == "last":
-            return self.states[self.episode[-1]].began_ns
+            return self.states[self.scenario[-1]].began_ns
         # If no leader can be seen, an acknowledged write is the only sign of an election.
         waits_for_election = fault.until == "elected" and not self.is_leader_hidden
         happened_ns = state.elected_ns if waits_for_election else state.served_ns
@@ -349,7 +349,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.process == NEMESIS:
             return self._follow_nemesis(event)._plan_next()
-        if self.episode and may_write(event):
+        if self.scenario and may_write(event):
             return self._follow_write(event)
         return self
 
@@ -372,8 +372,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
                 return self
             return self._with_state(index, FaultState(triggered_ns=now_ns, trigger_node=event.value.get("node")))
         script = self._with_state(index, self._find_state_after(index, event))
-        if self.faults[index].episode:
-            return script._advance_episode(index, now_ns)
+        if self.faults[index].scenario:
+            return script._advance_scenario(index, now_ns)
         if self.keeps_pauses and script.states[index].stage == "over":
             return script._keep_pause(index, now_ns)
         return script
@@ -407,7 +407,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         """Whether a start that was just refused is not tried again. It is tried for as long as an election may take."""
         fault = self.faults[index]
         state = self.states[index]
-        if fault.episode:
+        if fault.scenario:
             trying_ns = now_ns - (state.tried_ns or 0)
             return self._has_missed_its_cue(index) or trying_ns >= self.pace.elect_ns
         if not self._was_injected(fault.kind):
@@ -418,30 +418,30 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     def _was_injected(self, kind: str) -> bool:
         return kind in self._find_kinds(("in force", "stopping", "over"))
 
-    def _advance_episode(self, index: int, now_ns: int) -> FaultScript:
-        """Learn from a start or stop in the current episode. If that is over now, begin the next."""
+    def _advance_scenario(self, index: int, now_ns: int) -> FaultScript:
+        """Learn from a start or stop in the current scenario. If that is over now, begin the next."""
         state = self.states[index]
         pace = self.pace
         has_waited_in_vain = state.stage == "over" and self.faults[index].until == "served" and state.elected_ns is None
         if has_waited_in_vain and not self.is_leader_hidden:
             pace = pace.without_election()
         script = replace(self, pace=pace, writers=frozenset())
-        if all(self.states[other].ended_ns is not None for other in self.episode):
-            return script._begin_next_episode(now_ns)
+        if all(self.states[other].ended_ns is not None for other in self.scenario):
+            return script._begin_next_scenario(now_ns)
         return script
 
-    def _begin_next_episode(self, now_ns: int) -> FaultScript:
-        states = {index: state for index, state in self.states.items() if index not in self.episode}
-        episode = self.later_episodes[0] if self.later_episodes else ()
+    def _begin_next_scenario(self, now_ns: int) -> FaultScript:
+        states = {index: state for index, state in self.states.items() if index not in self.scenario}
+        scenario = self.later_scenarios[0] if self.later_scenarios else ()
         previous = None
-        for index in episode:
+        for index in scenario:
             states[index] = FaultState(previous=previous)
             previous = index
         return replace(
             self,
             states=states,
-            episode=episode,
-            later_episodes=self.later_episodes[1:],
+            scenario=scenario,
+            later_scenarios=self.later_scenarios[1:],
             healed_ns=now_ns,
             recovered_ns=None,
         )
@@ -492,13 +492,13 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         pace = self.pace.with_write(now_ns)
         if event.process not in self.writers:
             return replace(self, pace=pace)
-        is_between_episodes = self.states[self.episode[0]].stage == "waiting"
-        if is_between_episodes and self.recovered_ns is None:
+        is_between_scenarios = self.states[self.scenario[0]].stage == "waiting"
+        if is_between_scenarios and self.recovered_ns is None:
             return replace(self, pace=pace.with_recovery(), recovered_ns=now_ns)._plan_next()
-        if is_between_episodes:
+        if is_between_scenarios:
             pace = pace.with_write_in_pause(event.node, now_ns)
         states = dict(self.states)
-        for index in self.episode:
+        for index in self.scenario:
             state = states[index]
             has_successor = state.elected_ns is not None or self.is_leader_hidden
             if state.stage == "in force" and has_successor and state.served_ns is None:
@@ -516,7 +516,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         leaders = frozenset(sighting.get("leaders") or filter(None, [sighting["node"]]))
         pace = self.pace
         states = dict(self.states)
-        for index in self.episode:
+        for index in self.scenario:
             state = states[index]
             is_successor = bool(leaders) and state.leader not in leaders
             if state.stage == "in force" and state.elected_ns is None and is_successor:

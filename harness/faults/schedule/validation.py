@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.harness.faults.catalogue import find_fault, general_faults
-from splitbrain.harness.faults.schedule.episodes import find_episode
+from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.faults.schedule.triggers import check_triggers
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import NAMED, validate, validate_end
@@ -28,8 +28,8 @@ def check_lists(plan: Plan, system: System, *, observed: bool) -> None:
     Raises:
         PlanError: An element is invalid. The message gives its position and the field.
     """
-    for name in plan.episodes:
-        find_episode(name)
+    for name in plan.scenarios:
+        find_scenario(name)
     for index, fault in enumerate(plan.faults or ()):
         try:
             _check_fault(plan, fault)
@@ -106,10 +106,10 @@ def _check_fault(plan: Plan, fault: PlannedFault) -> None:
     if fault.at_s < 0 or (fault.duration_s is not None and fault.duration_s < 0):
         raise PlanError("at_s and duration_s must not be below zero.")
     nodes, _ = split_target(fault.target)
-    if fault.episode and (fault.after is not None or fault.duration_s is None):
-        raise PlanError("in an episode, it needs a duration_s and cannot have a trigger.")
-    if not fault.episode and (fault.until or fault.cue != "started"):
-        raise PlanError("only a fault of an episode can have a cue or an until.")
+    if fault.scenario and (fault.after is not None or fault.duration_s is None):
+        raise PlanError("in a scenario, it needs a duration_s and cannot have a trigger.")
+    if not fault.scenario and (fault.until or fault.cue != "started"):
+        raise PlanError("only a fault of a scenario can have a cue or an until.")
     if fault.writes < 0 or (fault.until == "lagged" and not fault.writes):
         raise PlanError(f"writes must say by how many writes its node lags, found {fault.writes}.")
     if nodes == THERE and fault.is_timed:

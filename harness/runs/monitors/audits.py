@@ -38,7 +38,7 @@ class AuditMonitor(Monitor):
         is_disturbing = test.plan.upgrade_options or test.workload.reads_ranges or test.environment.is_simulated
         if self._auditor is None or is_disturbing:
             return nullcontext()
-        return self._auditor.between_episodes(self.run.announce)
+        return self._auditor.between_scenarios(self.run.announce)
 
     def list_probes(self) -> Sequence[Probe]:
         return [] if self._auditor is None or self.run.stop_reason else [Agrees(self.run, self._auditor)]

@@ -125,6 +125,6 @@ def test_without_the_tracer_a_crash_point_becomes_a_crash_at_its_time() -> None:
     assert without_tracer(TRACED).faults == (PlannedFault(kind="kill", target="one", at_s=1.0, duration_s=0.5),)
 
 
-def test_without_libfaketime_an_episode_with_a_clock_fault_is_left_out_whole() -> None:
-    episode = tuple(PlannedFault(kind=kind, episode="clock-in-cut#1") for kind in ("partition", "clock-skew"))
-    assert without_faketime(Plan(faults=(*episode, CRASH))).nemesis == ("kill",)
+def test_without_libfaketime_a_scenario_with_a_clock_fault_is_left_out_whole() -> None:
+    scenario = tuple(PlannedFault(kind=kind, scenario="clock-in-partition#1") for kind in ("partition", "clock-skew"))
+    assert without_faketime(Plan(faults=(*scenario, CRASH))).nemesis == ("kill",)

@@ -124,7 +124,7 @@ def test_a_run_of_the_plan_for_a_service_soon_kills_its_database(monkeypatch: py
     init("  app: {build: ., ports: [80]}\n  db: {image: redis}")
     plan = resolve(read_fields(PLAN)).plan
     assert "durability" in plan.promises
-    assert "kill-all" in plan.episodes[:2]
+    assert "kill-all" in plan.scenarios[:2]
 
 
 @pytest.mark.parametrize("line", ['check = ["durability"]', "rate = 5"])

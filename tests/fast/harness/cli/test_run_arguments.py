@@ -244,8 +244,8 @@ def test_the_help_is_short_and_states_the_defaults_that_a_dry_run_prints(system:
         "--check-timeout": "check_timeout_s", "--partition": "partition",
     }  # fmt: skip
     actual = {option: format_value(plan[field]) for option, field in fields.items()}
-    if system == "own" or plan["episodes"]:
-        actual["--nemesis"] = "aimed episodes"
+    if system == "own" or plan["scenarios"]:
+        actual["--nemesis"] = "aimed scenarios"
     else:
         actual["--nemesis"] = format_value(tuple(plan["nemesis"]))
     for name, value in plan["options"].items():

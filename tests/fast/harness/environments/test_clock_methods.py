@@ -74,7 +74,7 @@ def test_a_default_run_leaves_out_the_clock_faults_that_would_miss_its_servers(
 
 
 @pytest.mark.usefixtures("missed_servers")
-@pytest.mark.parametrize("episodes", [(), ("clock-in-cut", "cut-leader")])
-def test_clock_faults_that_were_asked_for_are_refused_if_they_would_miss(episodes: tuple, tmp_path: Path) -> None:
+@pytest.mark.parametrize("scenarios", [(), ("clock-in-partition", "partition-leader")])
+def test_clock_faults_that_were_asked_for_are_refused_if_they_would_miss(scenarios: tuple, tmp_path: Path) -> None:
     with pytest.raises(PlanError, match=f"cannot inject clock faults: {REASON}"):
-        execute(resolve({"nemesis": ("clock-skew", "partition"), "episodes": episodes}), tmp_path)
+        execute(resolve({"nemesis": ("clock-skew", "partition"), "scenarios": scenarios}), tmp_path)

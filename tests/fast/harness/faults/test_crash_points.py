@@ -287,7 +287,7 @@ def test_a_crash_point_of_a_phase_is_armed_before_the_phase_is_caused_and_interr
 
 @pytest.mark.parametrize(("writes", "phase"), [(0, "start"), (5, "catch-up")])
 def test_a_simulated_crash_waits_for_the_phase_that_another_fault_causes(writes, phase):
-    cause = PlannedFault(kind="kill", episode="away", target="follower-1", duration_s=0.5, writes=writes)
+    cause = PlannedFault(kind="kill", scenario="away", target="follower-1", duration_s=0.5, writes=writes)
     crashes = [
         PlannedFault(kind="kill", duration_s=0.1, target="there", after=Trigger("sync", phase=awaited))
         for awaited in ("start", "catch-up")

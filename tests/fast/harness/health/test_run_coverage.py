@@ -224,12 +224,12 @@ def test_an_unproven_fault_does_not_count():
 
 
 @pytest.mark.parametrize(("misses", "is_tested"), [(1, True), (2, False)])
-def test_beside_episodes_one_injection_may_come_to_nothing(misses, is_tested):
+def test_beside_scenarios_one_injection_may_come_to_nothing(misses, is_tested):
     script = covered_script()
     for _ in range(misses):
         script.fault("start", "disk-full", proven=False)
         script.fault("stop", "disk-full")
-    planned = (PlannedFault(kind="partition", episode="cut-leader#1"),)
+    planned = (PlannedFault(kind="partition", scenario="partition-leader#1"),)
     assert (describe_gaps("faults", script, faults=("partition", "disk-full"), planned=planned) == "") == is_tested
 
 

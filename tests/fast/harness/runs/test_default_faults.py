@@ -29,8 +29,8 @@ def test_a_system_that_does_not_sync_keeps_its_power():
 
 @pytest.mark.parametrize("named", [{"nemesis": ("kill",)}, {"target": "one"}, {"interval_s": 1.0}, {"faults": ()}])
 def test_naming_faults_replaces_the_default_even_in_a_stored_plan(named):
-    assert resolve(named).plan.episodes == ()
-    assert resolve(merge_fields({"episodes": ("cut-leader",)}, named)).plan.episodes == ()
+    assert resolve(named).plan.scenarios == ()
+    assert resolve(merge_fields({"scenarios": ("partition-leader",)}, named)).plan.scenarios == ()
 
 
 def test_the_command_that_repeats_a_default_run_names_no_faults():

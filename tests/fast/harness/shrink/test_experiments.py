@@ -34,7 +34,7 @@ def make_suspect(position: int, start_s: float, hit: dict[str, str] | None = Non
     return Suspect(fault, position, window, start_s, start_s + 1.0)
 
 
-# Ten episodes of three faults each, five seconds apart.
+# Ten scenarios of three faults each, five seconds apart.
 RUN = [make_suspect(number, 2.0 + 5 * (number // 3) + 0.5 * (number % 3)) for number in range(30)]
 
 
@@ -77,7 +77,7 @@ def test_a_failure_of_every_other_run_is_mostly_reduced_and_no_needed_fault_is_e
     assert exact_count >= 16
 
 
-def test_the_first_guess_is_the_episode_of_the_witness_and_no_guess_has_a_later_fault() -> None:
+def test_the_first_guess_is_the_scenario_of_the_witness_and_no_guess_has_a_later_fault() -> None:
     guesses = guess_excerpts(RUN, 23.0, 24.0, 60.0)
     assert positions(guesses[0].faults) == {12, 13, 14}
     assert positions(guesses[-1].faults) == set(range(15))
@@ -144,9 +144,9 @@ def test_a_short_plan_begins_just_before_its_faults_and_aims_them_by_roles() -> 
     assert not plan.stop_on_violation
 
 
-def test_a_fault_of_an_episode_keeps_its_cue_only_if_the_fault_before_it_stays() -> None:
-    cut = make_suspect(4, 20.0, {"n2": "leader"}, kind="partition", target="leader", episode="e", at_s=0.4)
-    kill = make_suspect(5, 21.2, {"n2": "leader"}, target="there", episode="e", cue="lifted", at_s=0.2)
+def test_a_fault_of_a_scenario_keeps_its_cue_only_if_the_fault_before_it_stays() -> None:
+    cut = make_suspect(4, 20.0, {"n2": "leader"}, kind="partition", target="leader", scenario="e", at_s=0.4)
+    kill = make_suspect(5, 21.2, {"n2": "leader"}, target="there", scenario="e", cue="lifted", at_s=0.2)
     both = cut_around([cut, kill], 22.0)
 
     def list_faults(excerpt: Excerpt) -> list[tuple[float, str, str]]:

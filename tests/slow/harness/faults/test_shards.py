@@ -87,11 +87,11 @@ def cut(answers, faults):
     return fault_windows(idle_time.run(play()))
 
 
-def test_episodes_aim_at_each_leader_in_turn_and_stay_in_their_shard():
+def test_scenarios_aim_at_each_leader_in_turn_and_stay_in_their_shard():
     faults = []
     for number in range(3):
         for target in ("follower-1", "leader", "followers"):
-            faults.append(PlannedFault(kind="partition", target=target, episode=f"e#{number}", draw=number))
+            faults.append(PlannedFault(kind="partition", target=target, scenario=f"e#{number}", draw=number))
     windows = cut(CALM, faults)
     pairs = {(*follower.nodes, *leader.nodes) for follower, leader in zip(windows[::3], windows[1::3], strict=True)}
     assert pairs == {("n5", "n1"), ("n6", "n2"), ("n4", "n3")}
@@ -109,7 +109,7 @@ def test_where_every_node_leads_faults_take_turns_and_name_no_role():
 
 
 def test_a_fault_waits_for_the_successor_in_its_own_shard():
-    fault = PlannedFault(kind="kill", target="leader", until="elected", duration_s=0.0, episode="e#1")
+    fault = PlannedFault(kind="kill", target="leader", until="elected", duration_s=0.0, scenario="e#1")
     script = FaultScript.of([fault], Lifecycle(), time_limit_s=60)
     context = ThreadContext.start(1, random.Random(0))
 

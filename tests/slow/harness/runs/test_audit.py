@@ -248,13 +248,13 @@ def test_the_finding_names_the_replica_and_the_key_although_followers_refuse_rea
 
 
 def audit_after_a_kill(system, directory):
-    """Return the run, and for how long the next episode was held."""
+    """Return the run, and for how long the next scenario was held."""
 
     async def work():
         run = Audited(system, directory)
         announcements = []
         with closing(run.recorder):
-            async with run.auditor.between_episodes(lambda op: announcements.append((op.value["running"], now_s()))):
+            async with run.auditor.between_scenarios(lambda op: announcements.append((op.value["running"], now_s()))):
                 run.strike("start-kill")
                 for number in range(10):
                     run.write(f"w{number}", number)
@@ -277,7 +277,7 @@ def audit_after_a_kill(system, directory):
         pytest.param(Replica(skipped=GAP, repair_s=10), "replicas-differ", CONFIRM_S, id="a snapshot repairs it later"),
     ],
 )
-def test_an_audit_after_an_episode_holds_up_the_next_one_only_briefly(replica, outcome, held_s, tmp_path):
+def test_an_audit_after_a_scenario_holds_up_the_next_one_only_briefly(replica, outcome, held_s, tmp_path):
     run, actually_held_s = audit_after_a_kill(ByKeys(Cluster({"n2": replica})), tmp_path)
     assert run.outcome == outcome
     assert held_s <= actually_held_s <= held_s + 0.8
@@ -301,7 +301,7 @@ def test_revisions_are_compared_while_clients_change_the_only_key(extra, outcome
     async def work():
         run = Audited(system, tmp_path)
         with closing(run.recorder):
-            async with run.auditor.between_episodes(lambda _: None):
+            async with run.auditor.between_scenarios(lambda _: None):
                 run.write("k0", 1)
                 run.recorder.record(Op(process=1, f="write", key="k0", value=2))
                 run.strike("start-kill")
@@ -326,7 +326,7 @@ def test_replicas_are_accused_exactly_if_their_data_differs_once_all_is_applied(
     async def work():
         run = Audited(kind(Cluster(replicas), Lifecycle(recover_s=40)), tmp_path)
         with closing(run.recorder):
-            async with run.auditor.between_episodes(lambda _: None):
+            async with run.auditor.between_scenarios(lambda _: None):
                 for number in range(1, 41):
                     key = f"k{number}" if number <= 30 else f"k{draw.randrange(3)}"
                     run.write(key, number, arrives_in_s=draw.choice([None, None, None, draw.uniform(0, 12)]))

@@ -26,7 +26,7 @@ def test_options_leave_the_default_faults_on(run, words):
     code, result = run("--time-limit", "8", *words)
     assert code == 0
     assert {fault["kind"] for fault in result["faults"]} >= {"partition", "kill"}
-    assert Run(Path(result["run"])).plan().episodes
+    assert Run(Path(result["run"])).plan().scenarios
     assert result["headline"].startswith("Linearizability and durability held under ")
     assert all(kind in result["headline"] for kind in ("partition", "kill"))
 

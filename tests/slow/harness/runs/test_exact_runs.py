@@ -42,9 +42,9 @@ def test_a_run_with_readers_and_named_faults_heals_at_the_same_time_from_its_exa
     assert list_events(run_plan(drawn.exact).history) == list_events(drawn.history)
 
 
-def test_a_default_run_repeats_from_its_exact_plan_and_with_its_episodes_pinned():
+def test_a_default_run_repeats_from_its_exact_plan_and_with_its_scenarios_pinned():
     drawn = run_plan({"options": {"replication": "async"}, "nodes": 3, "rate": 60.0, "time_limit_s": 6.0, "seed": 1})
-    assert len({fault.episode for fault in drawn.exact.faults}) > 2
+    assert len({fault.scenario for fault in drawn.exact.faults}) > 2
     again = run_plan(msgspec.json.decode(drawn.exact.to_json(), type=Plan))
     assert list_events(again.history) == list_events(drawn.history)
     pinned = run_plan(locate_anomaly(drawn.exact, drawn.history.events, drawn.anomalies()[0]).with_fixed_times())

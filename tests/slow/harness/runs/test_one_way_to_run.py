@@ -56,7 +56,7 @@ VARIATIONS = {
     "interval_s": Variation(0.1),
     "duration_s": Variation(0.2),
     "combine": Variation(True, TWO_KINDS),
-    "episodes": Variation(["cut-leader"]),
+    "scenarios": Variation(["partition-leader"]),
     "quiet_s": Variation(0.5),
     "options": Variation({"read": "follower"}),
     # So short that it is over when it begins. A nanosecond is not: the processor's clock may stand still between ticks.

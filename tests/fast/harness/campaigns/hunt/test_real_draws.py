@@ -43,7 +43,7 @@ def test_a_race_leaves_the_options_of_the_user_alone():
 
 def test_some_rounds_begin_with_a_crash_of_all_nodes():
     fields = {"system": "etcd", "nemesis": ("partition", "kill", "pause"), "nodes": 3}
-    openings = [plan.faults[0].episode for plan in draw_plans(fields, 10)]
+    openings = [plan.faults[0].scenario for plan in draw_plans(fields, 10)]
     assert 3 <= openings.count("kill-all#1") < 10
 
 
@@ -56,15 +56,15 @@ def test_redis_promises_durability_only_on_one_node_and_is_killed_as_a_whole_onl
     assert not promised(1, "everysec", "kill")
     assert not promised(3, "always", "power")
     plans = draw_plans({"system": "redis"}, 8)
-    killed = [plan for plan in plans if any(fault.episode.startswith("kill-all") for fault in plan.faults)]
+    killed = [plan for plan in plans if any(fault.scenario.startswith("kill-all") for fault in plan.faults)]
     assert {(plan.nodes, plan.options["fsync"]) for plan in killed} == {(1, "always")}
 
 
 def test_a_system_that_is_durable_only_alone_loses_power_there_after_its_maintenance():
     _, second = draw_plans({"system": "redis"}, 2)
-    episodes = [fault.episode.partition("#")[0] for fault in second.faults if fault.episode]
+    scenarios = [fault.scenario.partition("#")[0] for fault in second.faults if fault.scenario]
     assert second.nodes == 1
-    assert episodes[:3] == ["redis-rewrite-log", "redis-rewrite-log", "power-all"]
+    assert scenarios[:3] == ["redis-rewrite-log", "redis-rewrite-log", "power-all"]
 
 
 @pytest.mark.parametrize("offered", [{"txn"}, {"txn", "range-read"}])
@@ -93,9 +93,11 @@ def test_all_nodes_restart_after_a_full_disk_but_not_after_a_slow_link(condition
 @pytest.mark.parametrize("system", ["etcd", "zookeeper"])
 def test_crashes_leave_rounds_for_cutting_the_leader_of_registers_again_and_again(system):
     plans = draw_plans({"system": system}, 20)
-    cuts = {"cut-leader", "clock-in-cut", "deaf-leader", "cut-successors"}
-    episodes = [{fault.episode.partition("#")[0] for fault in plan.faults} for plan in plans]
-    rounds = [plan for plan, names in zip(plans, episodes, strict=True) if plan.workload == "register" and names & cuts]
+    cuts = {"partition-leader", "clock-in-partition", "deaf-leader", "partition-successors"}
+    scenarios = [{fault.scenario.partition("#")[0] for fault in plan.faults} for plan in plans]
+    rounds = [
+        plan for plan, names in zip(plans, scenarios, strict=True) if plan.workload == "register" and names & cuts
+    ]
     assert len(rounds) >= 3
 
 
@@ -105,7 +107,7 @@ def test_disk_errors_without_kills_get_a_warning(other, warns):
     assert any("add kill to --nemesis" in sentence for sentence in swarm.describe_blind_spots()) == warns
 
 
-def test_the_episode_that_a_round_cut_short_gets_its_turn_back(monkeypatch):
+def test_the_scenario_that_a_round_cut_short_gets_its_turn_back(monkeypatch):
     given_back = []
     monkeypatch.setattr(Balancer, "give_back", lambda _, name: given_back.append(name))
     swarm = Swarm({"system": "etcd", "nemesis": ("partition", "kill")})

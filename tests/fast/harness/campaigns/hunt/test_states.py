@@ -11,7 +11,7 @@ from splitbrain.harness.campaigns.hunt.faults import choose_kinds
 from splitbrain.harness.campaigns.hunt.rounds import BrokenPromise, Draw, RoundFacts
 from splitbrain.harness.campaigns.hunt.states import LAGGED, SENT_SNAPSHOT, ReachedStates, find_states, name_crash
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
-from splitbrain.harness.faults.schedule.episodes import LAG_WRITES, draw_episodes, find_episode
+from splitbrain.harness.faults.schedule.scenarios import LAG_WRITES, draw_scenarios, find_scenario
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.profile import Profile
@@ -21,22 +21,22 @@ from splitbrain.plan.script import FileOperation
 from splitbrain.randomness.streams import Streams
 
 KINDS = ("kill", "power")
-EPISODES = ("cut-leader", "kill-all", "kill-in-catch-up", "stop", "etcd-defragment")
+SCENARIOS = ("partition-leader", "kill-all", "kill-in-catch-up", "stop", "etcd-defragment")
 
 
 def draw_rounds(operations, count):
-    """Return the crashes and the episodes of the first rounds of a single node, after one has seen `operations`."""
+    """Return the crashes and the scenarios of the first rounds of a single node, after one has seen `operations`."""
     draws = CrashDraws(KINDS, Balancer())
     if operations:
         draws.catalog.learn(operations, ())
-    return [draws.choose(number, KINDS, EPISODES, [], nodes=1) for number in range(1, count + 1)]
+    return [draws.choose(number, KINDS, SCENARIOS, [], nodes=1) for number in range(1, count + 1)]
 
 
 def test_before_anything_is_learned_rounds_crash_at_any_file_in_every_phase_and_cause_it():
     phases = set()
-    for crashes, episodes in draw_rounds((), 4):
+    for crashes, scenarios in draw_rounds((), 4):
         awaited = {crash.trigger.phase for crash in crashes} - {""}
-        assert awaited == {find_episode(name).causes for name in episodes} - {""}
+        assert awaited == {find_scenario(name).causes for name in scenarios} - {""}
         assert {crash.trigger.file for crash in crashes} == {""}
         phases |= awaited
     assert phases == {"start", "catch-up", "stop", "etcd-defragment"}
@@ -50,11 +50,11 @@ def test_real_servers_crash_just_after_each_name_appears_before_they_crash_twice
     assert created >= {name.file for name in names}
 
 
-@pytest.mark.parametrize(("episodes", "first_s"), [(EPISODES[:-1], 0), (EPISODES, 9)])
-def test_a_crash_waits_for_a_name_that_no_round_has_seen_as_soon_as_maintenance_has_had_its_time(episodes, first_s):
+@pytest.mark.parametrize(("scenarios", "first_s"), [(SCENARIOS[:-1], 0), (SCENARIOS, 9)])
+def test_a_crash_waits_for_a_name_that_no_round_has_seen_as_soon_as_maintenance_has_had_its_time(scenarios, first_s):
     draws = CrashDraws(KINDS, Balancer())
     draws.catalog.learn([FileOperation("create", "log.#", 50)], ())
-    crashes, _ = draws.choose(2, KINDS, episodes, [], nodes=3)
+    crashes, _ = draws.choose(2, KINDS, scenarios, [], nodes=3)
     faults = draws.plan(crashes, 30.0, Streams(1).stream("crashes"))
     trigger, at_rename = [fault.after for fault in faults if fault.at_s <= first_s and not fault.after.phase]
     assert at_rename.event == "rename"
@@ -78,10 +78,10 @@ def test_the_first_real_crashes_meet_the_plain_workload_and_all_maintenance_and_
 
 
 @pytest.mark.parametrize("system", ["kafka", "mysql", "kubernetes"])
-def test_a_system_whose_defaults_slow_faults_down_gets_episodes_and_crash_points(system):
+def test_a_system_whose_defaults_slow_faults_down_gets_scenarios_and_crash_points(system):
     swarm = Swarm({"system": system})
     faults = [fault for seed in range(2) for fault in swarm.draw(seed, 30.0)[0].faults]
-    assert any(fault.episode for fault in faults)
+    assert any(fault.scenario for fault in faults)
     assert any(fault.after for fault in faults)
 
 
@@ -91,7 +91,7 @@ def test_a_system_that_must_keep_its_majority_crashes_one_node_at_a_time(system)
     first, second = [swarm.draw(seed, 30.0)[0] for seed in range(2)]
     assert first.faults is None
     assert first.target == swarm.test.system.defaults["target"]
-    assert {(fault.target, fault.episode, fault.after.phase) for fault in second.faults} == {("there", "", "")}
+    assert {(fault.target, fault.scenario, fault.after.phase) for fault in second.faults} == {("there", "", "")}
 
 
 def test_a_hunt_puts_off_what_leads_to_a_finding_that_it_has():
@@ -116,7 +116,7 @@ def test_a_loss_on_a_single_node_is_another_finding_but_an_exit_with_the_same_re
 
 
 def test_a_fault_that_was_written_for_a_known_bug_is_not_drawn():
-    kinds = choose_kinds(resolve({"system": "etcd"}), (), uses_episodes=True)
+    kinds = choose_kinds(resolve({"system": "etcd"}), (), uses_scenarios=True)
     assert "etcd-defragment" in kinds
     assert "etcd-defragment-crash" not in kinds
     assert "etcd-defragment-crash" not in " ".join(Swarm({"system": "etcd"}).describe_blind_spots())
@@ -160,7 +160,7 @@ def test_a_word_that_is_different_in_every_round_is_left_open():
 
 def test_a_lagging_follower_is_seen_to_get_a_snapshot_only_if_the_store_takes_them():
     def find(snapshot_entries):
-        faults = draw_episodes(["snapshot-successor"], Profile(), 1.0, Streams(1).stream("schedule"), lag_writes=30)
+        faults = draw_scenarios(["snapshot-successor"], Profile(), 1.0, Streams(1).stream("schedule"), lag_writes=30)
         fields = {"nodes": 3, "seed": 1, "time_limit_s": 3.0, "rate": 100.0, "quiet_s": 0.2, "combine": True}
         options = {"snapshot_entries": snapshot_entries}
         return find_states(execute_in_scratch(resolve(fields | {"faults": faults, "options": options})))
@@ -200,8 +200,8 @@ def test_a_single_node_crashes_where_its_start_empties_a_file_although_a_cluster
 
 
 @pytest.mark.parametrize(("calls", "expected"), [([], ["power-all"]), ([FileOperation("sync", "log", 5000)], [])])
-def test_a_single_node_that_may_reach_no_crash_point_also_gets_an_episode(calls, expected):
+def test_a_single_node_that_may_reach_no_crash_point_also_gets_a_scenario(calls, expected):
     draws = CrashDraws(["power"], Balancer())
     draws.catalog.learn(calls, ())
-    _, episodes = draws.choose(1, ["power"], ["pause", "power-all"], [], nodes=1)
-    assert episodes == expected
+    _, scenarios = draws.choose(1, ["power"], ["pause", "power-all"], [], nodes=1)
+    assert scenarios == expected

@@ -12,7 +12,7 @@ from splitbrain.harness.cli.subject import find_subject
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
 from splitbrain.harness.environments.compose.services import ServiceSelection, choose_network, get_service_name
 from splitbrain.harness.faults.blind_spots import describe_blind_spots
-from splitbrain.harness.faults.schedule.episodes import list_feasible
+from splitbrain.harness.faults.schedule.scenarios import list_feasible
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.testing.cluster import DrivenCluster
 from splitbrain.plan import Plan
@@ -60,7 +60,7 @@ def test_different_servers_are_not_taken_for_one_cluster() -> None:
     assert not ServiceSelection.parse({}).why_roles_are_needed([DB, container("standby", 5432)])
 
 
-def test_services_and_replicas_get_different_episodes() -> None:
+def test_services_and_replicas_get_different_scenarios() -> None:
     of_services = list_feasible(["partition"], nodes=3, keeps_data=True, has_roles=True)
     of_replicas = list_feasible(["partition"], nodes=3, keeps_data=True)
     assert "mute-services" in set(of_services) - set(of_replicas)

@@ -75,9 +75,9 @@ def test_one_list_may_hold_faults_that_wait_for_a_time_a_trigger_and_the_fault_b
     faults = [
         PlannedFault(kind="clock-skew", at_s=10.7, duration_s=0.1),
         PlannedFault(kind="restart", after=Trigger("elected", delay_s=1.0), duration_s=0.5),
-        # No write is acknowledged, so the episode begins after a third of the run.
-        PlannedFault(kind="partition", episode="cut, then kill", at_s=0.5, duration_s=1.0),
-        PlannedFault(kind="kill", episode="cut, then kill", cue="lifted", at_s=0.25, duration_s=0.25),
+        # No write is acknowledged, so the scenario begins after a third of the run.
+        PlannedFault(kind="partition", scenario="cut, then kill", at_s=0.5, duration_s=1.0),
+        PlannedFault(kind="kill", scenario="cut, then kill", cue="lifted", at_s=0.25, duration_s=0.25),
     ]
     triggered = Op(process=NEMESIS, type="info", f=TRIGGERED, time=10**9, value={"planned": 1, "node": "n2"})
     script = build_script(faults).update(None, triggered)
@@ -181,7 +181,7 @@ def test_a_fault_without_a_target_waits_as_long_as_an_election_may_take(refusals
 @pytest.mark.parametrize(
     "fields",
     [{}, {"workload": "session"}, {"faults": [{"kind": "kill", "at_s": 0.05, "duration_s": 0.01}]}],
-    ids=["episodes", "episodes without readers", "an earlier fault"],
+    ids=["scenarios", "scenarios without readers", "an earlier fault"],
 )
 def test_a_run_sends_a_first_operation_that_is_listed_for_later(fields):
     write = {"at_s": 0.1, "f": "write", "key": "k", "value": 1}

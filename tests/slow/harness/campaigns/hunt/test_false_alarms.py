@@ -24,20 +24,20 @@ FIELDS = {
 
 
 def hunt_in(store, bug):
-    """Hunt until every episode has been drawn."""
+    """Hunt until every scenario has been drawn."""
     drawn = set()
 
-    def end_after_all_episodes(ended):
+    def end_after_all_scenarios(ended):
         drawn.update(ended.round.draw.faults)
         hunt.is_over |= drawn.issuperset(hunt.swarm.faults.names)
 
     fields = {**FIELDS, "options": {**FIELDS["options"], "bug": bug}}
-    hunt = Hunt(fields, HuntOptions(rounds=120), on_round=end_after_all_episodes)
+    hunt = Hunt(fields, HuntOptions(rounds=120), on_round=end_after_all_scenarios)
     run_campaign(hunt, workers_here(), store)
     return hunt.report
 
 
-def test_no_alarm_on_the_correct_store_with_each_episode(tmp_path):
+def test_no_alarm_on_the_correct_store_with_each_scenario(tmp_path):
     report = hunt_in(tmp_path, bug="")
     assert report.outcome == "valid"
     assert all(row.drawn for row in report.rows if row.group == "faults")

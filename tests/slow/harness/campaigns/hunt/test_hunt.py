@@ -128,7 +128,7 @@ def test_shards_together_make_the_rounds_of_the_whole_hunt():
     assert plans(Shard(1, 3)) | plans(Shard(2, 3)) | plans(Shard(3, 3)) == plans(Shard(1, 1))
 
 
-def test_thirty_rounds_try_every_episode_and_each_has_only_a_few():
+def test_thirty_rounds_try_every_scenario_and_each_has_only_a_few():
     hunt = Hunt(STORE, HuntOptions(rounds=30))
     draws = [case.draw for case in draw_rounds(hunt)]
     assert {name for draw in draws for name in draw.faults} == set(hunt.swarm.faults.names)
@@ -173,7 +173,7 @@ def test_with_a_target_rounds_draw_kinds_of_faults_and_keep_to_it():
     for test in tests:
         assert test.plan.target == "n2"
         assert test.plan.faults is None
-        assert not test.plan.episodes
+        assert not test.plan.scenarios
     assert len({test.plan.nemesis for test in tests}) > 1
 
 
@@ -453,7 +453,7 @@ def test_a_short_hunt_says_how_little_it_tried_and_so_does_the_summary_of_its_st
     hunt = Hunt(STORE, HuntOptions(rounds=1))
     report = run_hunt(hunt, {}, tmp_path / "job")
     drawn = [row.name for row in report.rows if row.drawn]
-    reach = f"tried {len(drawn)} of {len(hunt.swarm.faults.names)} episodes"
+    reach = f"tried {len(drawn)} of {len(hunt.swarm.faults.names)} scenarios"
     for text in (" ".join(format_summary(report).split()), Path(report.page).read_text()):
         assert reach in text
         assert "give it about --time-limit" in text
@@ -532,7 +532,7 @@ def test_a_short_hunt_names_each_value_and_condition_that_it_never_drew(tmp_path
     summary = " ".join(format_summary(report).split())
     gaps = summary[summary.index("not shown") : summary.index("The page has the whole list.")]
     assert re.search(r"Never drawn: workload append, txn, counter and \d+ more; \d+ values of nodes, ", gaps)
-    assert "Episodes never drawn: " in gaps
+    assert "Scenarios never drawn: " in gaps
     assert "Background faults never drawn: " in gaps
     assert len(gaps) < 800
 
@@ -551,16 +551,16 @@ def test_a_hunt_whose_server_never_starts_blames_no_size_and_shows_only_the_erro
     assert "What was tried" not in Path(hunt.report.page).read_text()
 
 
-def test_a_finding_names_only_the_episodes_that_took_effect_and_its_page_blames_no_value(tmp_path):
+def test_a_finding_names_only_the_scenarios_that_took_effect_and_its_page_blames_no_value(tmp_path):
     drawn = []
 
-    def end_after_one_episode(case, _store):
+    def end_after_one_scenario(case, _store):
         drawn.extend(case.draw.faults)
         result = violation_result("a")
         return replace(result, facts=replace(result.facts, happened=frozenset(drawn[:1])))
 
     hunt = Hunt(STORE, HuntOptions(rounds=1))
-    run_campaign(hunt, workers_here(end_after_one_episode, count=1), tmp_path)
+    run_campaign(hunt, workers_here(end_after_one_scenario, count=1), tmp_path)
     assert len(drawn) > 1
     assert hunt.report.findings[0].means.startswith(f"{drawn[0]}; workload")
     faults, values = Path(hunt.report.page).read_text().split("What was drawn, besides faults")

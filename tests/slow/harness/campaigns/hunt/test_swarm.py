@@ -57,14 +57,14 @@ def test_rounds_have_every_workload_size_and_load_and_can_all_run(open_hunt):
         resolve(plan)
 
 
-def test_the_first_round_is_plain_but_the_seed_varies_its_episodes():
-    episodes = set()
+def test_the_first_round_is_plain_but_the_seed_varies_its_scenarios():
+    scenarios = set()
     for seed in range(4):
         swarm = Swarm({"seed": seed, "workload": "register"})
         plan, first = swarm.draw(seed, LENGTH_S)
         assert (plan.nodes, plan.options, first.conditions) == (5, swarm.plan.options | {"snapshot_entries": 20}, ())
-        episodes.add(first.faults)
-    assert len(episodes) == 4
+        scenarios.add(first.faults)
+    assert len(scenarios) == 4
 
 
 def test_the_seed_decides_which_options_the_second_round_changes():

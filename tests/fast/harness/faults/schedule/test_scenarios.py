@@ -1,4 +1,4 @@
-"""Episodes: what is drawn, and how the script keeps pace with a fake cluster."""
+"""Scenarios: what is drawn, and how the script keeps pace with a fake cluster."""
 
 from dataclasses import dataclass, field
 
@@ -6,9 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.generator.context import ThreadContext
-from splitbrain.harness.faults.schedule.episodes import EPISODES, draw_episodes, list_feasible
 from splitbrain.harness.faults.schedule.pacing import RESTED_WRITES
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
+from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, draw_scenarios, list_feasible
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.validation import check_lists
 from splitbrain.history.faults import fault_windows
@@ -21,11 +21,11 @@ from splitbrain.plan.script import PlannedFault, Trigger
 from splitbrain.randomness.streams import Streams
 
 TICK_NS = 100_000_000
-ALL_KINDS = sorted(set().union(*(episode.kinds for episode in EPISODES.values())))
+ALL_KINDS = sorted(set().union(*(scenario.kinds for scenario in SCENARIOS.values())))
 
 
 def draw(names, length_s=30.0):
-    return draw_episodes(names, Profile(), length_s, Streams(1).stream("schedule"))
+    return draw_scenarios(names, Profile(), length_s, Streams(1).stream("schedule"))
 
 
 @dataclass
@@ -94,17 +94,17 @@ class FakeCluster:
         return served_ticks * TICK_NS / 1e9 / length_s
 
 
-@pytest.mark.parametrize("name", EPISODES)
-def test_an_episode_is_a_valid_plan_of_the_kinds_that_it_declares(name):
+@pytest.mark.parametrize("name", SCENARIOS)
+def test_a_scenario_is_a_valid_plan_of_the_kinds_that_it_declares(name):
     faults = draw([name], 3.0)
     check_lists(Plan(nodes=3, faults=faults), System(), observed=False)
-    assert {fault.kind for fault in faults} == EPISODES[name].kinds
+    assert {fault.kind for fault in faults} == SCENARIOS[name].kinds
 
 
-def test_every_episode_is_drawn_before_one_is_repeated():
-    names = list(EPISODES)
-    drawn = list(dict.fromkeys(fault.episode for fault in draw(names, 60.0)))
-    assert [episode.partition("#")[0] for episode in drawn[: len(names)]] == names
+def test_every_scenario_is_drawn_before_one_is_repeated():
+    names = list(SCENARIOS)
+    drawn = list(dict.fromkeys(fault.scenario for fault in draw(names, 60.0)))
+    assert [scenario.partition("#")[0] for scenario in drawn[: len(names)]] == names
 
 
 def test_a_store_without_a_disk_loses_only_a_leader_that_can_be_replaced():
@@ -119,18 +119,18 @@ def test_a_store_without_a_disk_loses_only_a_leader_that_can_be_replaced():
 
 @pytest.mark.parametrize(("writes", "length_s"), [(20, 2.0), (1000, 10.0)], ids=["reached", "a third of the run"])
 def test_a_lag_lasts_until_enough_writes_are_acknowledged(writes, length_s):
-    lag = PlannedFault(kind="kill", episode="lag", until="lagged", writes=writes, duration_s=0.0)
+    lag = PlannedFault(kind="kill", scenario="lag", until="lagged", writes=writes, duration_s=0.0)
     (window,) = FakeCluster(election_s=0.0).run([lag], 30.0)  # it acknowledges ten writes a second
     assert (window.stop_ns - window.start_ns) / 1e9 == pytest.approx(length_s, abs=0.15)
 
 
 def test_a_fast_system_gets_thirty_faults_a_minute():
-    assert len(FakeCluster(election_s=0.3).run(draw(["cut-leader"], 60.0), 60.0)) >= 30
+    assert len(FakeCluster(election_s=0.3).run(draw(["partition-leader"], 60.0), 60.0)) >= 30
 
 
 def test_a_cut_outlasts_an_election_that_is_far_slower_than_expected():
     cluster = FakeCluster(election_s=30.0)
-    windows = cluster.run(draw(["cut-leader"], 200.0), 200.0)
+    windows = cluster.run(draw(["partition-leader"], 200.0), 200.0)
     lengths_s = [(window.stop_ns - window.start_ns) / 1e9 for window in windows if window.stop_ns]
     assert lengths_s[0] < 10
     assert 30 < lengths_s[-1] < 32
@@ -138,14 +138,14 @@ def test_a_cut_outlasts_an_election_that_is_far_slower_than_expected():
 
 
 def test_faults_do_not_wait_ever_longer_for_a_system_that_never_elects():
-    windows = FakeCluster(election_s=1000.0, elects=False).run(draw(["cut-leader"], 60.0), 60.0)
+    windows = FakeCluster(election_s=1000.0, elects=False).run(draw(["partition-leader"], 60.0), 60.0)
     assert len(windows) >= 4
     assert all(window.stop_ns - window.start_ns < 7e9 for window in windows[:-1])
 
 
 def test_a_system_that_recovers_slowly_gets_time_to_serve():
     cluster = FakeCluster(election_s=0.5, recovery_s=5.0)
-    cluster.run(draw(["cut-leader"], 60.0), 60.0)
+    cluster.run(draw(["partition-leader"], 60.0), 60.0)
     assert cluster.served_share(60.0) > 0.4
     assert learn_profile(cluster.events).recovery_s == pytest.approx(5.0, abs=0.2)
 
@@ -155,21 +155,21 @@ def test_a_system_that_recovers_slowly_gets_time_to_serve():
 )
 def test_a_real_cluster_rests_after_an_outage_only_until_all_its_nodes_have_worked(is_real, lagging_s, pause_s):
     cluster = FakeCluster(election_s=9.0, is_real=is_real, lagging_s=lagging_s)
-    cut = PlannedFault(kind="partition", episode="first", at_s=1.0, duration_s=9.0)
-    first, second = cluster.run([cut, replace(cut, episode="second")], 90.0)
+    cut = PlannedFault(kind="partition", scenario="first", at_s=1.0, duration_s=9.0)
+    first, second = cluster.run([cut, replace(cut, scenario="second")], 90.0)
     assert (second.start_ns - first.stop_ns) / 1e9 == pytest.approx(pause_s, abs=0.35)
 
 
 @pytest.mark.parametrize(("is_real", "writes"), [(False, 1), (True, RESTED_WRITES)])
 def test_a_new_real_cluster_takes_some_writes_before_its_first_fault(is_real, writes):
     cluster = FakeCluster(election_s=1.0, is_real=is_real)
-    [cut] = cluster.run([PlannedFault(kind="partition", episode="first", duration_s=1.0)], 90.0)
+    [cut] = cluster.run([PlannedFault(kind="partition", scenario="first", duration_s=1.0)], 90.0)
     assert cut.start_ns / TICK_NS == pytest.approx(writes, abs=2)
 
 
 def test_a_kill_is_given_up_where_no_cut_replaces_the_leader():
     cluster = FakeCluster(election_s=float("inf"))
-    faults = draw(["cut-then-kill"])
+    faults = draw(["partition-then-kill"])
     windows = cluster.run(faults[:2], 30.0)
     assert [window.kind for window in windows] == ["partition"]
     assert [op.f for op in cluster.events if op.type == "fail"] == ["start-kill"]
@@ -177,7 +177,7 @@ def test_a_kill_is_given_up_where_no_cut_replaces_the_leader():
 
 @pytest.mark.parametrize("length_s", [5.0, 5.5, 6.0, 6.5, 7.0, 7.5, 8.0])
 def test_the_end_of_a_run_does_not_restart_a_forgetful_leader_before_the_election(length_s):
-    windows = FakeCluster(election_s=0.5).run(draw(["cut-then-kill"]), length_s)
+    windows = FakeCluster(election_s=0.5).run(draw(["partition-then-kill"]), length_s)
     kills = [window for window in windows if window.kind == "kill"]
     assert kills
     assert all(window.start_ns / 1e9 + 0.5 < length_s for window in kills)
@@ -185,16 +185,16 @@ def test_the_end_of_a_run_does_not_restart_a_forgetful_leader_before_the_electio
 
 def test_the_recorded_plan_keeps_what_the_run_waited_for():
     cluster = FakeCluster(election_s=0.5)
-    faults = draw(["cut-leader"])
+    faults = draw(["partition-leader"])
     started = len(cluster.run(faults, 5.0))
     assert len(build_exact_plan(Plan(), faults, cluster.events, 0).faults) == started + 1
     waiting = PlannedFault(kind="kill", after=Trigger("elected", count=99))
     assert build_exact_plan(Plan(), [waiting], [], 0).faults == (waiting,)
 
 
-def test_a_fault_can_last_until_the_last_one_of_its_episode_has_begun():
-    behind = PlannedFault(kind="pause", episode="e", until="last", duration_s=0.2)
-    other = PlannedFault(kind="kill", episode="e", at_s=1.0, duration_s=0.1)
-    last = PlannedFault(kind="partition", episode="e", cue="lifted", at_s=2.0, duration_s=1.0)
+def test_a_fault_can_last_until_the_last_one_of_its_scenario_has_begun():
+    behind = PlannedFault(kind="pause", scenario="e", until="last", duration_s=0.2)
+    other = PlannedFault(kind="kill", scenario="e", at_s=1.0, duration_s=0.1)
+    last = PlannedFault(kind="partition", scenario="e", cue="lifted", at_s=2.0, duration_s=1.0)
     paused, _, cut = FakeCluster(election_s=0.3).run([behind, other, last], 10.0)
     assert paused.stop_ns - cut.start_ns == 2 * TICK_NS

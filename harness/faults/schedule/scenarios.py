@@ -1,12 +1,12 @@
-"""Episodes: short chains of aimed, overlapping faults. Each provokes a known mistake of leader-follower systems.
+"""Scenarios: short chains of aimed, overlapping faults. Each provokes a known mistake of leader-follower systems.
 
 The default run and every round of a hunt draw their faults from this one table. A fault is aimed by role when it
 begins, and most faults last until a successor serves. So the same list suits fast and slow systems (`pacing.py`).
 
 >>> from splitbrain.randomness.streams import Streams
->>> faults = draw_episodes(["kill-in-cut"], Profile(), 10.0, Streams(1).stream("schedule"))
->>> [(fault.episode, fault.kind, fault.target) for fault in faults[:2]]
-[('kill-in-cut#1', 'partition', 'leader'), ('kill-in-cut#1', 'kill', 'there')]
+>>> faults = draw_scenarios(["kill-in-partition"], Profile(), 10.0, Streams(1).stream("schedule"))
+>>> [(fault.scenario, fault.kind, fault.target) for fault in faults[:2]]
+[('kill-in-partition#1', 'partition', 'leader'), ('kill-in-partition#1', 'kill', 'there')]
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from splitbrain.randomness.streams import Random
 FAULTS_MAX: Final = 100_000
 """Bounds the list of a very long run."""
 PAUSE_S: Final = (0.4, 0.7)
-"""Range of the shortest pause between two episodes. During it, clients read back the recent writes."""
+"""Range of the shortest pause between two scenarios. During it, clients read back the recent writes."""
 STALE_READS_S: Final = 0.4
 """How long clients need to ask an old leader for what its successor has written."""
 ELECTION_S_MIN: Final = 0.4
@@ -39,7 +39,7 @@ PHASE_S: Final = 0.5
 JUMP_MS: Final = (2_000.0, 30_000.0)
 """How far a clock jumps: further than a lease lasts."""
 MINOR: Final = 0.3
-"""The weight of an episode that adds little to the others."""
+"""The weight of a scenario that adds little to the others."""
 LAG_WRITES: Final = 500
 """By how many writes a follower must lag to need a snapshot, if nothing is known."""
 OUTAGE_S: Final = (1.0, 4.0)
@@ -52,7 +52,7 @@ QUORUM_NODES: Final = 3
 
 @dataclass(frozen=True)
 class FaultMaker:
-    """Draws the faults of an episode.
+    """Draws the faults of a scenario.
 
     Attributes:
         election_s: The time that an election takes.
@@ -114,8 +114,8 @@ Suits = Literal["replicas", "services", "both"]
 
 
 @dataclass(frozen=True)
-class Episode:
-    """One episode of the table.
+class Scenario:
+    """One scenario of the table.
 
     Attributes:
         kinds: The kinds of its faults.
@@ -138,11 +138,11 @@ class Episode:
     suits: Suits = "both"
 
 
-EPISODES: Final[dict[str, Episode]] = {}
-"""By name. `find_episode` also has one for every other fault type."""
+SCENARIOS: Final[dict[str, Scenario]] = {}
+"""By name. `find_scenario` also has one for every other fault type."""
 
 
-def _episode(
+def _scenario(
     name: str,
     kinds: str,
     *,
@@ -153,10 +153,10 @@ def _episode(
     is_for_hunts: bool = False,
     suits: Suits = "replicas",
 ) -> Callable[[Chain], Chain]:
-    """Return a decorator that adds a function to EPISODES. `kinds` are separated by spaces."""
+    """Return a decorator that adds a function to SCENARIOS. `kinds` are separated by spaces."""
 
     def enter(build: Chain) -> Chain:
-        EPISODES[name] = Episode(
+        SCENARIOS[name] = Scenario(
             kinds=frozenset(kinds.split()),
             build=build,
             weight=weight,
@@ -174,8 +174,8 @@ def _episode(
 # ── the leader is replaced ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-@_episode("cut-leader", "partition", suits="both")
-def _cut_leader(draw: FaultMaker) -> list[PlannedFault]:
+@_scenario("partition-leader", "partition", suits="both")
+def _partition_leader(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off until its successor serves.
 
     The old leader may go on reading, or acknowledge what it has not replicated. The new one may serve before it has
@@ -184,8 +184,8 @@ def _cut_leader(draw: FaultMaker) -> list[PlannedFault]:
     return [draw.fault("partition", "leader", draw.elections(1.0, 2.5), until="served")]
 
 
-@_episode("cut-then-kill", "partition kill", weight=MINOR, nodes_min=QUORUM_NODES)
-def _cut_then_kill(draw: FaultMaker) -> list[PlannedFault]:
+@_scenario("partition-then-kill", "partition kill", weight=MINOR, nodes_min=QUORUM_NODES)
+def _partition_then_kill(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off, then kill its successor.
 
     This is the one kill that a store without a disk must survive. The cut shows that it can replace a leader at all.
@@ -198,14 +198,14 @@ def _cut_then_kill(draw: FaultMaker) -> list[PlannedFault]:
     return [cut, draw.replace_leader("kill", cue="replaced", at_s=kill_at_s)]
 
 
-@_episode("kill-leader", "kill", needs_disk=True, nodes_min=1, suits="both")
+@_scenario("kill-leader", "kill", needs_disk=True, nodes_min=1, suits="both")
 def _kill_leader(draw: FaultMaker) -> list[PlannedFault]:
     """Kill the leader, and start it again when another is elected."""
     return [draw.fault("kill", "leader", draw.elections(0.1, 1.0), until="elected")]
 
 
-@_episode("clock-in-cut", "partition clock-skew")
-def _clock_in_cut(draw: FaultMaker) -> list[PlannedFault]:
+@_scenario("clock-in-partition", "partition clock-skew")
+def _clock_in_partition(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off and set its clock back, so that a lease on the wall clock outlives the election."""
     cut = draw.fault("partition", "leader", draw.elections(1.0, 2.0), until="served")
     assert cut.duration_s is not None
@@ -214,8 +214,8 @@ def _clock_in_cut(draw: FaultMaker) -> list[PlannedFault]:
     return [cut, replace(jump, offset_ms=offset_ms)]
 
 
-@_episode("cut-successors", "partition")
-def _cut_successors(draw: FaultMaker) -> list[PlannedFault]:
+@_scenario("partition-successors", "partition")
+def _partition_successors(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off, then each successor as soon as it is elected.
 
     The logs diverge, and entries of old generations are committed or overwritten (figure 8 of the Raft paper).
@@ -225,14 +225,14 @@ def _cut_successors(draw: FaultMaker) -> list[PlannedFault]:
     return [first, second, draw.replace_leader("partition", cue="lifted")]
 
 
-@_episode("pause-leader", "pause", weight=0.6, nodes_min=1)
+@_scenario("pause-leader", "pause", weight=0.6, nodes_min=1)
 def _pause_leader(draw: FaultMaker) -> list[PlannedFault]:
     """Pause the leader until its successor serves. It wakes up among old requests, and believes that it leads."""
     return [draw.replace_leader("pause")]
 
 
-@_episode("wake-in-cut", "pause partition", weight=0.6)
-def _wake_in_cut(draw: FaultMaker) -> list[PlannedFault]:
+@_scenario("wake-in-partition", "pause partition", weight=0.6)
+def _wake_in_partition(draw: FaultMaker) -> list[PlannedFault]:
     """Pause the leader, and let it wake up behind a cut, where nobody can tell it of its successor."""
     pause = draw.fault("pause", "leader", draw.elections(0.2, 0.5), until="served")
     cut = draw.fault("partition", THERE, draw.elections(1.2, 2.0), until="served")
@@ -248,19 +248,19 @@ def _crash_all_after_cut(draw: FaultMaker, kind: str) -> list[PlannedFault]:
     return [cut, crash]
 
 
-@_episode("kill-all-after-cut", "partition kill", weight=1.5, needs_disk=True)
-def _kill_all_after_cut(draw: FaultMaker) -> list[PlannedFault]:
+@_scenario("kill-all-after-partition", "partition kill", weight=1.5, needs_disk=True)
+def _kill_all_after_partition(draw: FaultMaker) -> list[PlannedFault]:
     """Kill all nodes right after a cut, while the old leader repairs its log. Each must recover from its own disk."""
     return _crash_all_after_cut(draw, "kill")
 
 
-@_episode("power-all", "power", weight=1.5, needs_disk=True, nodes_min=1)
+@_scenario("power-all", "power", weight=1.5, needs_disk=True, nodes_min=1)
 def _power_all(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the power of all nodes under load. What was acknowledged before it was synced is gone."""
     return [draw.fault("power", "all", draw.elections(0.05, 0.3))]
 
 
-@_episode("restart-voter", "partition kill", weight=0.6, needs_disk=True, nodes_min=QUORUM_NODES)
+@_scenario("restart-voter", "partition kill", weight=0.6, needs_disk=True, nodes_min=QUORUM_NODES)
 def _restart_voter(draw: FaultMaker) -> list[PlannedFault]:
     """Restart the node that has voted for a successor, then cut the successor off instead of the old leader.
 
@@ -273,22 +273,22 @@ def _restart_voter(draw: FaultMaker) -> list[PlannedFault]:
     return [cut, restart, moved]
 
 
-@_episode("lagging-successor", "partition kill", weight=1.5, needs_disk=True, nodes_min=QUORUM_NODES)
+@_scenario("lagging-successor", "partition kill", weight=1.5, needs_disk=True, nodes_min=QUORUM_NODES)
 def _lagging_successor(draw: FaultMaker) -> list[PlannedFault]:
     """Let a follower fall far behind and catch up, perhaps from a snapshot. Then make it lead."""
     behind = draw.fault("kill", "follower-1", draw.elections(4.0, 8.0))
     return [behind, *draw.promote_first_follower(wait=(2.0, 3.0))]
 
 
-@_episode("kill-in-cut", "partition kill", weight=0.6, needs_disk=True)
-def _kill_in_cut(draw: FaultMaker) -> list[PlannedFault]:
+@_scenario("kill-in-partition", "partition kill", weight=0.6, needs_disk=True)
+def _kill_in_partition(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off, and restart it there, with entries that nobody else has."""
     cut = draw.fault("partition", "leader", draw.elections(1.0, 2.0), until="served")
     restart = draw.fault("kill", THERE, draw.elections(0.05, 0.5), at_s=draw.elections(0.2, 1.2))
     return [cut, restart]
 
 
-@_episode("restart-in-election", "partition kill", weight=MINOR, needs_disk=True, nodes_min=QUORUM_NODES)
+@_scenario("restart-in-election", "partition kill", weight=MINOR, needs_disk=True, nodes_min=QUORUM_NODES)
 def _restart_in_election(draw: FaultMaker) -> list[PlannedFault]:
     """Restart a voter quickly during an election. One that forgets its vote gives it twice."""
     cut = draw.replace_leader("partition")
@@ -296,13 +296,13 @@ def _restart_in_election(draw: FaultMaker) -> list[PlannedFault]:
     return [cut, restart]
 
 
-@_episode("kill-all", "kill", weight=1.5, needs_disk=True, nodes_min=1, causes=START, suits="both")
+@_scenario("kill-all", "kill", weight=1.5, needs_disk=True, nodes_min=1, causes=START, suits="both")
 def _kill_all(draw: FaultMaker) -> list[PlannedFault]:
     """Kill all nodes under load."""
     return [draw.fault("kill", "all", draw.elections(0.05, 0.5))]
 
 
-@_episode("kill-successors", "kill", weight=0.6, needs_disk=True)
+@_scenario("kill-successors", "kill", weight=0.6, needs_disk=True)
 def _kill_successors(draw: FaultMaker) -> list[PlannedFault]:
     """Kill the leader, then each successor as soon as it is elected."""
     first = draw.fault("kill", "leader", duration_s=0.0, until="elected")
@@ -310,13 +310,13 @@ def _kill_successors(draw: FaultMaker) -> list[PlannedFault]:
     return [first, second, draw.replace_leader("kill", cue="lifted")]
 
 
-@_episode("power-all-after-cut", "partition power", weight=0.6, needs_disk=True)
-def _power_all_after_cut(draw: FaultMaker) -> list[PlannedFault]:
+@_scenario("power-all-after-partition", "partition power", weight=0.6, needs_disk=True)
+def _power_all_after_partition(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the power of all nodes right after a cut. A vote or a repair of the log that was not synced is undone."""
     return _crash_all_after_cut(draw, "power")
 
 
-@_episode("power-followers", "partition power", weight=MINOR, needs_disk=True, nodes_min=QUORUM_NODES)
+@_scenario("power-followers", "partition power", weight=MINOR, needs_disk=True, nodes_min=QUORUM_NODES)
 def _power_followers(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the power of the followers, and let them elect without the leader. They must have what they confirmed."""
     power_failure = draw.fault("power", "followers", draw.elections(0.3, 0.5))
@@ -326,7 +326,7 @@ def _power_followers(draw: FaultMaker) -> list[PlannedFault]:
 # ── links fail in part ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
-@_episode("lost-replies", "partition", weight=0.6)
+@_scenario("lost-replies", "partition", weight=0.6)
 def _lost_replies(draw: FaultMaker) -> list[PlannedFault]:
     """Drop what the leader sends, briefly and then for good.
 
@@ -339,26 +339,26 @@ def _lost_replies(draw: FaultMaker) -> list[PlannedFault]:
     return [brief, lasting]
 
 
-@_episode("deaf-leader", "partition")
+@_scenario("deaf-leader", "partition")
 def _deaf_leader(draw: FaultMaker) -> list[PlannedFault]:
     """Drop what the leader receives. Followers store its entries, but it never sees their acknowledgements."""
     return [draw.fault("partition", "leader", draw.elections(0.5, 1.5), until="elected", shape="deaf")]
 
 
-@_episode("bridge", "partition", weight=MINOR, nodes_min=QUORUM_NODES)
+@_scenario("bridge", "partition", weight=MINOR, nodes_min=QUORUM_NODES)
 def _bridge(draw: FaultMaker) -> list[PlannedFault]:
     """Let two sides see each other only through one follower, so that each can have a majority."""
     return [draw.fault("partition", VOTER, draw.elections(0.5, 1.5), until="elected", shape="bridge")]
 
 
-@_episode("cut-follower", "partition", weight=MINOR)
-def _cut_follower(draw: FaultMaker) -> list[PlannedFault]:
+@_scenario("partition-follower", "partition", weight=MINOR)
+def _partition_follower(draw: FaultMaker) -> list[PlannedFault]:
     """Cut a follower off, and the leader as soon as the follower is back. The follower must not serve or win."""
     behind = draw.fault("partition", VOTER, draw.elections(1.0, 3.0))
     return [behind, draw.replace_leader("partition", cue="lifted")]
 
 
-@_episode("splits", "partition", weight=MINOR)
+@_scenario("splits", "partition", weight=MINOR)
 def _splits(draw: FaultMaker) -> list[PlannedFault]:
     """Split the cluster three times in a row, at random. That soon separates every pair (Majumdar and Niksic, 2018)."""
     shapes = ("random-halves", "random-halves", "majorities-ring", "blocks", "one-way")
@@ -370,7 +370,7 @@ def _splits(draw: FaultMaker) -> list[PlannedFault]:
     return splits
 
 
-@_episode("skew-clocks", "partition clock-skew", weight=0.6)
+@_scenario("skew-clocks", "partition clock-skew", weight=0.6)
 def _skew_clocks(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off while the clocks of the others are wrong. Leases end early, and timestamps go backwards."""
     jump = draw.fault("clock-skew", "followers", draw.elections(1.0, 2.0), until="served")
@@ -378,15 +378,15 @@ def _skew_clocks(draw: FaultMaker) -> list[PlannedFault]:
     return [replace(jump, offset_ms=offset_ms), draw.replace_leader("partition")]
 
 
-@_episode("cut-with-slow-links", "partition latency")
-def _cut_with_slow_links(draw: FaultMaker) -> list[PlannedFault]:
+@_scenario("partition-with-slow-links", "partition latency")
+def _partition_with_slow_links(draw: FaultMaker) -> list[PlannedFault]:
     """Replace the leader while links are slow, which widens every gap between storing, committing and applying."""
     slow = draw.fault("latency", "all", draw.elections(1.0, 2.0), until="served")
     return [slow, draw.replace_leader("partition", at_s=draw.elections(0.5, 1.0))]
 
 
-@_episode("cut-everyone", "partition")
-def _cut_everyone(draw: FaultMaker) -> list[PlannedFault]:
+@_scenario("partition-everyone", "partition")
+def _partition_everyone(draw: FaultMaker) -> list[PlannedFault]:
     """Cut all links. The leader gives up its pending writes, but may be elected again and commit them after all."""
     return [draw.fault("partition", "all", draw.elections(1.0, 3.0))]
 
@@ -394,14 +394,14 @@ def _cut_everyone(draw: FaultMaker) -> list[PlannedFault]:
 # ── a node that has missed writes returns to an election ─────────────────────────────────────────────────────────────
 
 
-@_episode("stale-candidate", "partition pause", nodes_min=QUORUM_NODES)
+@_scenario("stale-candidate", "partition pause", nodes_min=QUORUM_NODES)
 def _stale_candidate(draw: FaultMaker) -> list[PlannedFault]:
     """Pause a follower, and wake it up just after the leader is cut off. It has had no time to catch up."""
     behind = draw.fault("pause", VOTER, draw.elections(0.02, 0.5), until="last")
     return [behind, draw.replace_leader("partition", at_s=draw.elections(0.7, 1.5))]
 
 
-@_episode("stale-after-restart", "partition kill pause", needs_disk=True, nodes_min=QUORUM_NODES)
+@_scenario("stale-after-restart", "partition kill pause", needs_disk=True, nodes_min=QUORUM_NODES)
 def _stale_after_restart(draw: FaultMaker) -> list[PlannedFault]:
     """After an election, cut a follower off and restart all nodes. It returns just when the next leader is paused.
 
@@ -417,16 +417,16 @@ def _stale_after_restart(draw: FaultMaker) -> list[PlannedFault]:
 
 # ── nodes lag, catch up and recover ──────────────────────────────────────────────────────────────────────────────────
 
-_hunted_episode = partial(_episode, needs_disk=True, nodes_min=QUORUM_NODES, is_for_hunts=True)
+_hunted_scenario = partial(_scenario, needs_disk=True, nodes_min=QUORUM_NODES, is_for_hunts=True)
 
 
-@_hunted_episode("snapshot-successor", "partition kill", weight=1.5, causes=CATCH_UP)
+@_hunted_scenario("snapshot-successor", "partition kill", weight=1.5, causes=CATCH_UP)
 def _snapshot_successor(draw: FaultMaker) -> list[PlannedFault]:
     """Keep a follower down until it needs a snapshot. Then make it lead, so that clients read what it has received."""
     return [draw.lag("kill"), *draw.promote_first_follower(wait=(3.0, 6.0))]
 
 
-@_hunted_episode("snapshot-after-restart", "partition kill", weight=1.5, causes=CATCH_UP)
+@_hunted_scenario("snapshot-after-restart", "partition kill", weight=1.5, causes=CATCH_UP)
 def _snapshot_after_restart(draw: FaultMaker) -> list[PlannedFault]:
     """Cut a follower off, and restart the others, which forget the entries before their last snapshot.
 
@@ -438,7 +438,7 @@ def _snapshot_after_restart(draw: FaultMaker) -> list[PlannedFault]:
     return [behind, restart]
 
 
-@_hunted_episode("kill-in-catch-up", "partition kill", causes=CATCH_UP)
+@_hunted_scenario("kill-in-catch-up", "partition kill", causes=CATCH_UP)
 def _kill_in_catch_up(draw: FaultMaker) -> list[PlannedFault]:
     """Cut a follower off until it needs a snapshot. While it catches up, kill it, or the leader that sends."""
     behind = draw.lag("partition")
@@ -446,7 +446,7 @@ def _kill_in_catch_up(draw: FaultMaker) -> list[PlannedFault]:
     return [behind, draw.fault("kill", target, draw.elections(0.05, 0.5), cue="lifted", at_s=draw.elections(0.02, 1.0))]
 
 
-@_hunted_episode("uneven-lag", "partition pause kill")
+@_hunted_scenario("uneven-lag", "partition pause kill")
 def _uneven_lag(draw: FaultMaker) -> list[PlannedFault]:
     """Let one follower lag far and another a little, and kill the leader as both return. The fresher one must win."""
     far = draw.lag("pause", share=draw_log_uniform(draw.random, (0.02, 0.5)), until="last")
@@ -454,7 +454,7 @@ def _uneven_lag(draw: FaultMaker) -> list[PlannedFault]:
     return [far, near, draw.replace_leader("kill", at_s=draw.elections(0.05, 0.5))]
 
 
-@_hunted_episode("kill-in-recovery", "kill", weight=0.6, nodes_min=1, causes=START)
+@_hunted_scenario("kill-in-recovery", "kill", weight=0.6, nodes_min=1, causes=START)
 def _kill_in_recovery(draw: FaultMaker) -> list[PlannedFault]:
     """Kill a node, and twice more while it starts."""
     faults = [draw.fault("kill", "one", draw.elections(0.05, 0.3))]
@@ -463,14 +463,14 @@ def _kill_in_recovery(draw: FaultMaker) -> list[PlannedFault]:
     return faults
 
 
-@_hunted_episode("kill-in-membership-change", "membership kill", weight=0.6)
+@_hunted_scenario("kill-in-membership-change", "membership kill", weight=0.6)
 def _kill_in_membership_change(draw: FaultMaker) -> list[PlannedFault]:
     """Remove a follower and restart the leader at once, which must remember the change. Then add the follower again."""
     removal = draw.fault("membership", "follower-1", draw.elections(3.0, 4.0), until="last")
     return [removal, draw.fault("kill", "leader", draw.elections(0.05, 0.3), at_s=draw.elections(0.01, 0.3))]
 
 
-@_hunted_episode("kill-after-failed-write", "disk-failed-write kill", weight=1.5, nodes_min=1)
+@_hunted_scenario("kill-after-failed-write", "disk-failed-write kill", weight=1.5, nodes_min=1)
 def _kill_after_failed_write(draw: FaultMaker) -> list[PlannedFault]:
     """Fail one write on every node, and kill all soon. A server that ignored the error had that data only in memory."""
     failure = draw.fault("disk-failed-write", "all", draw.elections(0.1, 0.3))
@@ -490,19 +490,19 @@ def _hit_services(draw: FaultMaker, kind: str, shape: str = "auto") -> list[Plan
     return faults
 
 
-@_episode("mute-services", "partition", weight=3.0, suits="services")
+@_scenario("mute-services", "partition", weight=3.0, suits="services")
 def _mute_services(draw: FaultMaker) -> list[PlannedFault]:
     """Drop what one service after another sends. It executes requests, but the application retries them."""
     return _hit_services(draw, "partition", "mute")
 
 
-@_episode("cut-services", "partition", weight=2.0, suits="services")
-def _cut_services(draw: FaultMaker) -> list[PlannedFault]:
+@_scenario("partition-services", "partition", weight=2.0, suits="services")
+def _partition_services(draw: FaultMaker) -> list[PlannedFault]:
     """Cut one service after another off. A cache misses an invalidation, and a standby falls behind."""
     return _hit_services(draw, "partition")
 
 
-@_episode("pause-services", "pause", weight=1.5, suits="services")
+@_scenario("pause-services", "pause", weight=1.5, suits="services")
 def _pause_services(draw: FaultMaker) -> list[PlannedFault]:
     """Pause one service after another. It wakes up and executes requests that the application has given up."""
     return _hit_services(draw, "pause")
@@ -511,18 +511,18 @@ def _pause_services(draw: FaultMaker) -> list[PlannedFault]:
 # ── drawing ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def find_episode(name: str) -> Episode:
-    """Return an episode of the table, or the one that injects a single fault of the kind `name`.
+def find_scenario(name: str) -> Scenario:
+    """Return a scenario of the table, or the one that injects a single fault of the kind `name`.
 
     Raises:
         PlanError: There is neither.
     """
-    if name in EPISODES:
-        return EPISODES[name]
+    if name in SCENARIOS:
+        return SCENARIOS[name]
     try:
         kind = find_fault(name)
     except PlanError as error:
-        raise PlanError(f"There is no episode {name!r}.{suggest_name(name, EPISODES)}") from error
+        raise PlanError(f"There is no scenario {name!r}.{suggest_name(name, SCENARIOS)}") from error
 
     def draw_single_fault(draw: FaultMaker) -> list[PlannedFault]:
         target = draw.random.choice(("leader", "leader", "one"))  # the leader two times in three
@@ -534,8 +534,8 @@ def find_episode(name: str) -> Episode:
     ends_process = kind.facts.crashes or (kind.holds and kind.effect != "pauses")
     loses_node = kind.changes_members or (kind.effect == "kills" and kind.damage == "permanent")
     nodes_min = 2 if "net" in kind.needs or kind.effect == "fails over" else 1
-    is_in_table = any(name in episode.kinds for episode in EPISODES.values())
-    return Episode(
+    is_in_table = any(name in scenario.kinds for scenario in SCENARIOS.values())
+    return Scenario(
         kinds=frozenset({name}),
         build=draw_single_fault,
         weight=MINOR if is_in_table else 1.0,
@@ -546,7 +546,7 @@ def find_episode(name: str) -> Episode:
 
 
 def list_feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_roles: bool = False) -> list[str]:
-    """List the episodes that a correct system survives, and that need only these fault types.
+    """List the scenarios that a correct system survives, and that need only these fault types.
 
     Args:
         kinds: The fault types that may happen.
@@ -555,24 +555,24 @@ def list_feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_r
         has_roles: Whether the nodes are services with roles, and not replicas.
     """
     names = []
-    for name in (*EPISODES, *sorted(kinds)):
-        episode = find_episode(name)
-        is_survivable = nodes >= episode.nodes_min and (keeps_data or not episode.needs_disk)
-        is_suitable = episode.suits in ("both", "services" if has_roles else "replicas")
-        if is_survivable and is_suitable and episode.kinds.issubset(kinds):
+    for name in (*SCENARIOS, *sorted(kinds)):
+        scenario = find_scenario(name)
+        is_survivable = nodes >= scenario.nodes_min and (keeps_data or not scenario.needs_disk)
+        is_suitable = scenario.suits in ("both", "services" if has_roles else "replicas")
+        if is_survivable and is_suitable and scenario.kinds.issubset(kinds):
             names.append(name)
     return names
 
 
-def draw_episodes(
+def draw_scenarios(
     names: Sequence[str], profile: Profile, length_s: float, random: Random, lag_writes: int = LAG_WRITES
 ) -> tuple[PlannedFault, ...]:
-    """Draw the faults of a run: more episodes than fit, because nobody knows how long each will take.
+    """Draw the faults of a run: more scenarios than fit, because nobody knows how long each will take.
 
-    The episodes come in the given order first, and then in shuffled rounds. So none is repeated before all were tried.
+    The scenarios come in the given order first, and then in shuffled rounds. So none is repeated before all were tried.
 
     Args:
-        names: The episodes, as `find_episode` takes them.
+        names: The scenarios, as `find_scenario` takes them.
         profile: What is known of the system. Times are multiples of its election time.
         length_s: The length of the main phase.
         lag_writes: By how many writes a follower must lag to need a snapshot.
@@ -580,7 +580,7 @@ def draw_episodes(
     if not names:
         return ()
     draw = FaultMaker(election_s=max(ELECTION_S_MIN, profile.election_s), random=random, lag_writes=lag_writes)
-    # With its pause, hardly any episode is shorter than two elections.
+    # With its pause, hardly any scenario is shorter than two elections.
     count = max(len(names), math.ceil(length_s / (2 * draw.election_s)))
     waiting = list(names)
     faults: list[PlannedFault] = []
@@ -590,10 +590,10 @@ def draw_episodes(
         if not waiting:
             waiting = random.sample(names, len(names))
         name = waiting.pop(0)
-        first, *others = find_episode(name).build(draw)
+        first, *others = find_scenario(name).build(draw)
         pause_s = random.uniform(*PAUSE_S)
-        if faults:  # before the first episode, no node has anything to recover from
+        if faults:  # before the first scenario, no node has anything to recover from
             pause_s = max(pause_s, profile.recovery_s)
         chain = [replace(first, at_s=round(pause_s, 6), cue="started"), *others]
-        faults += [replace(fault, episode=f"{name}#{number}") for fault in chain]
+        faults += [replace(fault, scenario=f"{name}#{number}") for fault in chain]
     return tuple(faults)
