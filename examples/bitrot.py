@@ -6,7 +6,7 @@ from splitbrain import BreaksDisks, Evidence, FaultContext, FaultKind, Processes
 
 
 class Bitrot:
-    """Kills a server and damages one of its files. Lifting it starts the server."""
+    """Kills a server and damages one of its files. Healing it starts the server."""
 
     def __init__(self, context: FaultContext) -> None:
         self.processes = context.interface(Processes)
@@ -21,7 +21,7 @@ class Bitrot:
         state = await self.processes.state(node)
         return Evidence(f"{node} {state}; {damage}", proven=state == "stopped")
 
-    async def lift(self, nodes: Sequence[str]) -> Evidence:
+    async def heal(self, nodes: Sequence[str]) -> Evidence:
         (node,) = nodes
         await self.processes.start(node)
         state = await self.processes.state(node)

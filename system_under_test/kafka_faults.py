@@ -53,7 +53,7 @@ class LastReplica:
         successor = f"n{after_kill.leader}" if after_kill.leader > 0 else "no node"
         return Evidence(f"{leader} was killed as the only replica in sync; now {successor} leads", proven=True)
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         old_leader = nodes[0]
         await self._net.cut_port((), self._members[old_leader].ports["peer"])  # no links: this heals the port
         await self._processes.start(old_leader)

@@ -3,7 +3,7 @@
 Mostly a reader asks for the latest acknowledged write. A node that is cut off, replaced or just restarted misses that
 one first. Sometimes it asks for an old write-once key, which a bad snapshot or recovery may have dropped.
 
-Whenever a fault is lifted, every reader also reads back recent writes, as fast as its node answers. Later writes and
+Whenever a fault is healed, every reader also reads back recent writes, as fast as its node answers. Later writes and
 snapshots would repair the damage:
 
     writes   w1 w2 w3 w4 │ w5 … w90 │ w91 …
@@ -75,7 +75,7 @@ class WithReaders(msgspec.Struct, frozen=True):
         next_ns: When the next operation is due. The read-back does not wait for that.
         begun_ns: By worker, when its latest write to a write-once key began.
         backlogs: By reader, the keys that it still has to read back, the most urgent first.
-        reading_back: The readers that have a backlog, and whose node has answered since the last fault was lifted.
+        reading_back: The readers that have a backlog, and whose node has answered since the last fault was healed.
     """
 
     work: Generator
@@ -183,7 +183,7 @@ class WithReaders(msgspec.Struct, frozen=True):
         if not event.f.startswith("stop-"):
             return self
 
-        # A fault was lifted, so a read-back begins.
+        # A fault was healed, so a read-back begins.
         keys = [*reversed(written.before_faults), *_sample_evenly(written.recent, RECENT_WRITES)]
         for _ in range(min(OLD_WRITES, len(written.old))):
             keys.append(written.old[ctx.random.randrange(len(written.old))])

@@ -61,7 +61,7 @@ duration_s = {duration_s}
 
 [own_faults.custom]
 inject = "touch custom.active; sleep 0.3"
-lift = "sleep 0.3; rm -f custom.active"
+heal = "sleep 0.3; rm -f custom.active"
 """
 
 

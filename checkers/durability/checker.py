@@ -6,7 +6,7 @@ show which value came first:
     real time     some completed operation had written or read the value before the write was invoked
     versions      the value has a smaller version, for keys whose versions are consistent and agree with real time
 
-Final reads are those that were invoked after the last fault was lifted and the last write or cas had ended. Our runs
+Final reads are those that were invoked after the last fault was healed and the last write or cas had ended. Our runs
 mark them, after a quiet period. In other histories they must cover every key with an acknowledged write. The end of a
 truncated history does not count. A key without a successful final read is undecided, unless the time for the final
 reads ran out before its turn: then its writes are merely not verified.
@@ -346,7 +346,7 @@ def _find_final_reads(history: History) -> tuple[int, str]:
         return 0, "the history was cut off, so its final reads are not all there."
     unlifted = [window.id for window in fault_windows(history.fault_events) if window.stop_index is None]
     if unlifted:
-        return 0, f"the fault {unlifted[0]} was never lifted, so no read is final."
+        return 0, f"the fault {unlifted[0]} was never healed, so no read is final."
 
     operations = history.operations
     read_code = operations.fs.index("read") if "read" in operations.fs else -1

@@ -35,7 +35,7 @@ class SecondNode(first.Node):
         return json.dumps({"key": key, "value": entry.value, "revision": entry.revision})
 
 
-class MendedNode(SecondNode):
+class RepairedNode(SecondNode):
     """A node of version 2.1."""
 
     def parse(self, record):
@@ -45,7 +45,7 @@ class MendedNode(SecondNode):
         return super().parse(record)
 
 
-VERSIONS = {"1": first.Node, "2": SecondNode, "2.1": MendedNode}
+VERSIONS = {"1": first.Node, "2": SecondNode, "2.1": RepairedNode}
 
 if __name__ == "__main__":
     os.environ["FIXED"] = "1"  # without the bug of the other example

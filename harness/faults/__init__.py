@@ -1,17 +1,17 @@
 """Faults: what is broken, on which nodes and when, and the evidence that it took effect.
 
-- `fault`      the interface of a fault: inject it, lift it, and return evidence for both
-- `runner`     the steps that all faults share: choose targets, inject, prove, lift, prove again
-- `nemesis`    injects and lifts the faults of a run, and keeps them out of each other's way
+- `fault`      the interface of a fault: inject it, heal it, and return evidence for both
+- `runner`     the steps that all faults share: choose targets, inject, prove, heal, prove again
+- `nemesis`    injects and heals the faults of a run, and keeps them out of each other's way
 - `catalogue`  finds fault types, which are entry points, by name
 - `targets`    which nodes ("leader", "minority", ...) are hit, decided when the fault is injected
 - `leaders`    finds out which node leads
 - `partition`, `links`, `process`, `machine`, `disk`, `clock`, `membership`   the faults, one file per family
 - `clients`    the faults between clients and servers, which act in `client_proxy`
-- `schedule`   when faults are injected and lifted
+- `schedule`   when faults are injected and healed
 
 Every fault is four events: its invocation, its completion with evidence that it took effect, and the same two for
-lifting it. The completion's value is
+healing it. The completion's value is
 
     {"fault": "partition-3", "kind": "partition", "nodes": ["n1"], "detail": "n1 | n2 n3", "proven": true,
      "evidence": "4 cut links probed, nothing passes"}

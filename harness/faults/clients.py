@@ -1,6 +1,6 @@
 """Faults between the clients and a node: requests and answers get lost or come late, and connections are reset.
 
-They act in the proxy of `client_proxy.py`, and count what they hit. The event that lifts one has that count as its
+They act in the proxy of `client_proxy.py`, and count what they hit. The event that heals one has that count as its
 evidence, and `"reached": false` if it hit nothing, or if the clients bypass the proxy.
 
 Only some messages are hit. If all were, no client would get past its login, and no write would ever lose its answer.
@@ -47,7 +47,7 @@ class ClientFault:
         self._share = context.random.uniform(*SHARES)
         self._nodes: Nodes = ()
         self.count = 0
-        self._is_lifted = asyncio.Event()
+        self._is_healed = asyncio.Event()
 
     def choose_targets(self) -> Nodes:
         """Draw a random target from the nodes that clients call."""
@@ -69,9 +69,9 @@ class ClientFault:
         open_count = len(self._list_connections())
         return Evidence(f"{self._describe()}; open connections of clients: {open_count}", proven=True)
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         self._proxy.disturbances.remove(self)
-        self._is_lifted.set()
+        self._is_healed.set()
         for connection in self._list_connections():
             if connection.is_broken:
                 connection.reset()
@@ -82,7 +82,7 @@ class ClientFault:
         return Evidence(text, proven=True, figures={"reached": not why_not_reached})
 
     async def on_message(self, connection: Connection, direction: Direction) -> None:
-        if self._is_lifted.is_set() or connection.node not in self._nodes or not self._suits(connection, direction):
+        if self._is_healed.is_set() or connection.node not in self._nodes or not self._suits(connection, direction):
             return
         is_first = self.count == 0  # so that even a short fault hits something
         if is_first or self._random.random() < self._share:
@@ -135,7 +135,7 @@ class LostAnswer(_Loss):
 
 
 class ClientDelay(ClientFault):
-    """Holds messages back, at most until it is lifted. A request is delivered even if its client has given up."""
+    """Holds messages back, at most until it is healed. A request is delivered even if its client has given up."""
 
     counted = "requests and answers delayed"
 
@@ -149,7 +149,7 @@ class ClientDelay(ClientFault):
     async def _hit(self, connection: Connection) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(self._random.uniform(0, self._delay_s_max)):
-                await self._is_lifted.wait()
+                await self._is_healed.wait()
 
 
 class ClientReset(ClientFault):

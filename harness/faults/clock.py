@@ -24,7 +24,7 @@ from splitbrain.harness.faults.fault import (
     describe_nodes,
     draw_log_uniform,
     on_each_node,
-    repeat_until_lifted,
+    repeat_until_healed,
 )
 from splitbrain.interfaces.protocols import Clocks, DriftsClocks
 from splitbrain.verdicts.fault_facts import HAS_THE_RIGHT_TIME, Verbs
@@ -62,7 +62,7 @@ class Jump:
             offsets = {node: self._choose_offset_ns() for node in nodes}
         return await self._set(offsets, detail=format_offsets(offsets))
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         return await self._set(dict.fromkeys(nodes, 0))
 
     async def _set(self, offsets: Offsets, detail: str = "") -> Evidence:
@@ -149,7 +149,7 @@ class WrongRate:
             figures={"clocks_ms": encode_offsets_ms(first, last)},
         )
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         before = await read_offsets(self._clocks, nodes)
         await self._set(nodes, 0)
         return await reset_clocks(self._clocks, nodes, before)
@@ -204,12 +204,12 @@ class Strobe:
         away = await self._jump(nodes, offset_ns)
         back = await self._jump(nodes, 0)
         proven = all(is_near(away[node], offset_ns) and is_near(back[node], 0) for node in nodes)
-        self._task = repeat_until_lifted(self._repeat(nodes, offset_ns))
+        self._task = repeat_until_healed(self._repeat(nodes, offset_ns))
         text = f"read back: {format_offsets(away)}, then {format_offsets(back)}"
         detail = f"{' '.join(nodes)} back and forth by {size_ms:+.0f} ms"
         return Evidence(text, proven=proven, detail=detail, figures={"clocks_ms": encode_offsets_ms(away, back)})
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         self._ended = True
         task = self._task
         self._task = None
@@ -231,7 +231,7 @@ class Strobe:
             offset_ns = away_ns if self._jumps % 2 == 0 else 0
             try:
                 await asyncio.gather(*(self._clocks.set_offset_ns(node, offset_ns) for node in nodes))
-            except InfrastructureError:  # lifting finds out what is wrong, and reports it
+            except InfrastructureError:  # healing finds out what is wrong, and reports it
                 return
             self._jumps += 1
 

@@ -118,7 +118,7 @@ class CrashPoints:
         self._pausing_until_ns = 0
         self._rest_s = REST_S
         self._faults = faults
-        self._lifting: int | None = None  # the index of the fault that the nemesis has last begun to lift
+        self._healing: int | None = None  # the index of the fault that the nemesis has last begun to heal
         self._busy_since_ns: int | None = None  # of the nemesis
         self._audit: Literal["none", "due", "running"] = "none"  # of the last crash
         self._nodes: Sequence[str] = ()
@@ -154,7 +154,7 @@ class CrashPoints:
         if op.f.startswith(("start-", "stop-")):
             self._busy_since_ns = self._now_ns() if op.type == "invoke" else None
         if op.f.startswith("stop-"):
-            self._note_lifting(op)
+            self._note_healing(op)
         if not op.f.startswith("start-"):
             return
         if op.type == "invoke":
@@ -168,13 +168,13 @@ class CrashPoints:
                 self._audit = "due"
             self._injecting.settled.set()
 
-    def _note_lifting(self, op: Op) -> None:
+    def _note_healing(self, op: Op) -> None:
         """Begin a rest when a crashed server has been started, however long that took."""
         if op.type == "invoke":
-            self._lifting = op.value.get("planned")
-        elif self._lifting is not None and find_fault(self._faults[self._lifting].kind).facts.crashes:
+            self._healing = op.value.get("planned")
+        elif self._healing is not None and find_fault(self._faults[self._healing].kind).facts.crashes:
             # The next scenario comes soon after the first write. So its own crashes leave no time for more.
-            self._rest_s = REST_S if self._lifting in self._points else 0.0
+            self._rest_s = REST_S if self._healing in self._points else 0.0
             self._resting_until_ns = self._ns_from_now(REST_S_MAX)
 
     def note_audit(self, is_running: bool) -> None:

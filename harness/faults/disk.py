@@ -1,7 +1,7 @@
 """Disk faults: disks that are full, read-only, slow or hung, calls that fail or do nothing, and damaged files.
 
 The evidence is what the environment measured. The environment raises an error if a fault did not take effect or was
-not lifted. A fault is not proven on a disk where the server uses no file.
+not healed. A fault is not proven on a disk where the server uses no file.
 
 Damage to files cannot be undone. So all damage of a run hits the same minority of nodes, and every piece of data stays
 intact on a majority (`nodes_to_damage`).
@@ -61,9 +61,9 @@ class BrokenDisk:
         results = await on_each_node(nodes, lambda node: self._disks.break_disk(node, self._breakage))
         return Evidence(describe_nodes(nodes, results), proven=True)
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         """Repair the disks and restart the servers that crashed, as an operator would."""
-        repairs = await on_each_node(nodes, self._disks.mend_disk)
+        repairs = await on_each_node(nodes, self._disks.repair_disk)
         states = await on_each_node(nodes, self._processes.state)
         await on_each_node(nodes, self._processes.start)
         texts = [f"{repair.evidence}; server was {state}" for repair, state in zip(repairs, states, strict=True)]
@@ -86,7 +86,7 @@ class FailedCall(BrokenDisk):
 
 
 class Corruption:
-    """Damages files while their server is down. Lifting it starts the server; the damage stays."""
+    """Damages files while their server is down. Healing it starts the server; the damage stays."""
 
     def __init__(self, context: FaultContext) -> None:
         self._disks = context.interface(BreaksDisks)
@@ -106,7 +106,7 @@ class Corruption:
             text += "; the server had this file open, or had written it"
         return Evidence(text, proven=True, detail=detail)
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         """Start the servers. A server may legitimately refuse damaged files and stop."""
         await on_each_node(nodes, self._processes.start)
         states = await on_each_node(nodes, self._processes.state)

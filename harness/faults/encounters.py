@@ -1,7 +1,7 @@
 """Counts how often servers run into a fault, to show that it reached the product.
 
 Our probes show that a link is cut or a clock is wrong. They do not show that the servers use that link or read that
-clock. If the environment can count the servers' own encounters, the event that lifts the fault reports them:
+clock. If the environment can count the servers' own encounters, the event that heals the fault reports them:
 
     {"fault": "port-1", ..., "reached": false, "evidence": ["6 links probed, all pass again", "no packet ... met it"]}
 
@@ -11,7 +11,7 @@ A *bystander* is a service that clients do not call and faults do not aim at. It
 only collect metrics. If all packets that met a fault were from or to one, the event has `"only_bystanders": true`, and
 `history/fault_effects.py` looks whether the clients felt the fault.
 
-Limits: overlapping link faults share one count. If a server is down when the fault is lifted, the fault may have killed
+Limits: overlapping link faults share one count. If a server is down when the fault is healed, the fault may have killed
 it, so a count of zero is not reported.
 """
 
@@ -104,7 +104,7 @@ class Encounters:
             await self._of_others.start_counting(nodes)
 
     async def find_result(self, nodes: Sequence[str]) -> EncounterResult | None:
-        """Find out whether the fault, which is about to be lifted, reached the servers; None if that is unknown."""
+        """Find out whether the fault, which is about to be healed, reached the servers; None if that is unknown."""
         before = self._count_at_start
         now = await self._read_count(nodes)
         if self._counter is None or now is None:
@@ -191,7 +191,7 @@ def _find_counting_interface(cluster: Cluster, needs: Set[str]) -> CountsEncount
 
 
 def with_evidence(value: Mapping[str, Any], result: EncounterResult) -> dict[str, Any]:
-    """Add the result of `Encounters.find_result` to the value of the event that lifts a fault."""
+    """Add the result of `Encounters.find_result` to the value of the event that heals a fault."""
     extended = dict(value)
     if result.reached is None:
         extended["unmet"] = True

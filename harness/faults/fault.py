@@ -5,7 +5,7 @@
             ...
             return Evidence("n1 at volume 11", proven=True)
 
-        async def lift(self, nodes):
+        async def heal(self, nodes):
             ...
             return Evidence("n1 at volume 5", proven=True)
 
@@ -42,7 +42,7 @@ REPEATING_TASK_NAME: Final = "repeated fault"
 
 @dataclass(frozen=True)
 class Evidence:
-    """What was measured after a fault was injected or lifted.
+    """What was measured after a fault was injected or healed.
 
     Attributes:
         text: The measurement as text.
@@ -59,7 +59,7 @@ class Evidence:
 
 
 class NotNow(Exception):  # noqa: N818 (it is an answer, not an error)
-    """The fault cannot be injected or lifted at the moment, for example because another fault hides the evidence."""
+    """The fault cannot be injected or healed at the moment, for example because another fault hides the evidence."""
 
 
 class Fault(Protocol):
@@ -68,7 +68,7 @@ class Fault(Protocol):
     async def inject(self, nodes: Nodes) -> Evidence:
         """Inject it on all these nodes. Raises `NotNow` only before anything was changed."""
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         """Undo as much of it as is in force. If this raises `NotNow`, it is called again later."""
 
 
@@ -77,7 +77,7 @@ class ChoosesTargets(Protocol):
     """A fault that chooses its targets itself: a partition, for example, cuts links and not nodes.
 
     Attributes:
-        view: The leader and the other active faults. The runner sets it before `inject` and `lift`.
+        view: The leader and the other active faults. The runner sets it before `inject` and `heal`.
     """
 
     view: ClusterView
@@ -163,12 +163,12 @@ class FaultKind:
         is_instant: Whether it is a plain kill, power failure or cut, which the simulation can inject inside the very
             call that triggers it.
         is_phase: Whether it makes servers do work that a crash can interrupt, such as a stop or a compaction. Its name
-            is then a phase for crash points, which lasts until it is lifted. Its injection may be cancelled.
+            is then a phase for crash points, which lasts until it is healed. Its injection may be cancelled.
         is_tailored: Whether it was written to show one known bug. A hunt draws it only if the user names it.
         is_own: Whether a plan declares it. No other plan can have it then.
         records_changes: Whether all that it changes is in the undo log, as when it acts only through the cluster's
             fault interfaces. If not, a killed run tells the user to check its nodes.
-        timeout_s: How long it may take to inject or to lift, if it has a limit of its own; else 0.
+        timeout_s: How long it may take to inject or to heal, if it has a limit of its own; else 0.
         real_event: What it stands for in production, as a sentence.
         differs: Where the injected fault does more or less than that; "" if no difference is known.
         effect, damage, voids_promises, loses_unsynced, noun, verbs, family: What the judge and the reports know of it;
@@ -277,13 +277,13 @@ class FaultKind:
         return self.slot in ("cut", "shape")
 
 
-def repeat_until_lifted(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+def repeat_until_healed(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
     """Start the background task of a repeating fault. If the run fails, `cancel_repeating_faults` ends it."""
     return asyncio.create_task(work, name=REPEATING_TASK_NAME)
 
 
 async def cancel_repeating_faults() -> None:
-    """Cancel the tasks of repeating faults that were never lifted, because the run failed."""
+    """Cancel the tasks of repeating faults that were never healed, because the run failed."""
     tasks = [task for task in asyncio.all_tasks() if task.get_name() == REPEATING_TASK_NAME]
     for task in tasks:
         task.cancel()

@@ -101,7 +101,7 @@ class Leaders:
         self._samples: deque[tuple[float, Links]] = deque()  # (time, total traffic so far), oldest first
         self._acknowledgers: deque[str | None] = deque(maxlen=WRITES_MIN)  # the nodes of the latest successful writes
         self._silenced: dict[str, Set[str]] = {}  # fault → the nodes that it has killed or paused
-        self._fault_changes = 0  # how often a fault has been injected or lifted
+        self._fault_changes = 0  # how often a fault has been injected or healed
         self._expects_leader = True  # at the start and after a fault, until a new leader is seen
         self._owners = KeyOwners()  # since the last fault ended
         self._shares: deque[float] = deque(maxlen=4 * SHARES_MIN)  # the guess's share of each calm sample of traffic

@@ -97,7 +97,7 @@ class ShapedLinks:
         proven = order_matches and self._all_match(shape, during)
         return Evidence(text, proven=proven, detail=f"{' '.join(nodes)}: {settings}")
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         await self._net.shape({})
         open_links = await find_open_links(self._net, links_of(nodes, self._nodes))
         after = await self._measure(open_links[:PROBED_LINKS])
@@ -204,7 +204,7 @@ class Clog:
         passed = await self._probe()
         return Evidence(f"{len(passed)} links probed, {sum(passed)} pass", proven=not any(passed))
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         await self._net.clog(())
         passed = await self._probe()
         return Evidence(f"{len(passed)} links probed, {sum(passed)} pass again", proven=all(passed))
@@ -231,7 +231,7 @@ class Swizzle(Clog):
         text = f"{len(passed)} links probed, {sum(passed)} pass"
         return Evidence(text, proven=not any(passed), detail=", ".join(order))
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         order = self._random.sample(list(nodes), len(nodes))
         await self._clog_in_steps([order[count + 1 :] for count in range(len(order))])
         passed = await self._probe()

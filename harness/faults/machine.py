@@ -48,7 +48,7 @@ class SlowCpu:
         proven = bool(shares) and all(abs(actual - share) <= TOLERANCE * share for actual in shares.values())
         return Evidence(text, proven=proven, detail=f"{' '.join(nodes)} {share:.0%} of a core")
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         limits_before = await read_limits(self._processes, nodes)
         await on_each_node(nodes, lambda node: self._processes.limit_cpu(node, 0))
         texts = []
@@ -56,11 +56,11 @@ class SlowCpu:
             throttled_ms = total_ms - self._throttled_ms.get(node, 0.0)
             texts.append(f"{node} was throttled for {throttled_ms:.0f} ms")
         limits_after = await read_limits(self._processes, nodes)
-        return _prove_lifted(", ".join(texts), limits_after, "cpu_share")
+        return _prove_healed(", ".join(texts), limits_after, "cpu_share")
 
 
 class LittleMemory:
-    """Limits memory to slightly above current use. A server that outgrows it is killed, and restarted by `lift`."""
+    """Limits memory to slightly above current use. A server that outgrows it is killed, and restarted by `heal`."""
 
     def __init__(self, context: FaultContext) -> None:
         self._processes = context.interface(LimitsProcesses)
@@ -80,14 +80,14 @@ class LittleMemory:
         detail = ", ".join(f"{node} {wanted_mib[node]} MiB" for node in nodes)
         return Evidence(text, proven=proven, detail=detail)
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         await on_each_node(nodes, lambda node: self._processes.limit_memory(node, 0))
         states_before = await on_each_node(nodes, self._processes.state)
         await on_each_node(nodes, self._processes.start)
 
         text = describe_nodes(nodes, [f"was {state}" for state in states_before])
         limits = await read_limits(self._processes, nodes)
-        evidence = _prove_lifted(text, limits, "memory_mib")
+        evidence = _prove_healed(text, limits, "memory_mib")
         states_after = await on_each_node(nodes, self._processes.state)
         return Evidence(evidence.text, proven=evidence.proven and set(states_after) == {"running"})
 
@@ -102,7 +102,7 @@ class Freeze:
         await on_each_node(nodes, self._processes.freeze)
         return await self._prove(nodes, frozen=True)
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         await on_each_node(nodes, self._processes.thaw)
         return await self._prove(nodes, frozen=False)
 
@@ -123,7 +123,7 @@ def _select_limit(limits: Limits, name: str) -> dict[str, float]:
     return {node: node_limits.get(name, 0.0) for node, node_limits in limits.items()}
 
 
-def _prove_lifted(text: str, limits: Limits, name: str) -> Evidence:
+def _prove_healed(text: str, limits: Limits, name: str) -> Evidence:
     """Return `text` as evidence, which is proven if no node has the limit `name` any more."""
     limited = [node for node, limit in _select_limit(limits, name).items() if limit]
     state = f"the limit is still in force on {' '.join(limited)}" if limited else "no limit now"

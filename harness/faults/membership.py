@@ -18,7 +18,7 @@ POLL_S: Final = 0.2
 
 
 class Membership:
-    """Removes one node; lifting it adds the node again."""
+    """Removes one node; healing it adds the node again."""
 
     def __init__(self, cluster: Cluster, system: ChangesMembers) -> None:
         self._cluster = cluster
@@ -44,7 +44,7 @@ class Membership:
                 raise NotNow(text)
         return Evidence(text, proven=is_removed, detail=f"without {node}")
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         """Add the node, and try again until a leader accepts that.
 
         Raises:

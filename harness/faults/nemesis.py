@@ -1,4 +1,4 @@
-"""The nemesis of a run: injects and lifts the faults of a list, and keeps them out of each other's way.
+"""The nemesis of a run: injects and heals the faults of a list, and keeps them out of each other's way.
 
 Each fault has a runner with a random stream of its own, so what one of them draws does not depend on the others.
 """
@@ -25,7 +25,7 @@ from splitbrain.harness.faults.phases import NodePhases
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.targets import NO_ROLES, VOTER, ClusterView, needs_leader, resolve_cuts
 from splitbrain.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, ClusterStatus, Shard
-from splitbrain.history.faults import NOTHING_TO_LIFT
+from splitbrain.history.faults import NOTHING_TO_HEAL
 from splitbrain.history.holders import LOCK_HOLDER
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.protocols import Cluster, RunsPrograms, TearsWrites
@@ -40,7 +40,7 @@ HEAD_START_S: Final = 0.02
 
 
 class FaultNemesis:
-    """Injects and lifts planned faults. An operation names one by its index in the list: `{"planned": 3}`.
+    """Injects and heals planned faults. An operation names one by its index in the list: `{"planned": 3}`.
 
     The value of a start may have two more fields. "node" is the node that the target `THERE` stands for. "missed" says
     which cue never came; such a fault is not injected.
@@ -49,7 +49,7 @@ class FaultNemesis:
         head_start_s: How long each fault of a scenario waits before it strikes.
 
     Attributes:
-        lock: Held while a fault is injected or lifted. A rolling upgrade holds it while it replaces a node.
+        lock: Held while a fault is injected or healed. A rolling upgrade holds it while it replaces a node.
         phases: What the faults have made each node do.
     """
 
@@ -75,7 +75,7 @@ class FaultNemesis:
         self._runners: dict[int, FaultRunner] = {}  # by index in `faults`
         self._encounters: dict[FaultRunner, Encounters] = {}
         self._probed: set[str] = set()  # see `FaultContext.probed`
-        self._last_lifted_s: float | None = None
+        self._last_healed_s: float | None = None
         self._leader: str | None = None
         self._old_leader: str | None = None
         self._stand_in_index = -1
@@ -112,10 +112,10 @@ class FaultNemesis:
                 ops.append(Op(process=NEMESIS, f=f"start-{kind}", value={"planned": index, "node": node}))
         return ops
 
-    def lifting_ops(self) -> list[Op]:
-        """Return operations that lift all active faults, ordered so that each can be proven."""
+    def healing_ops(self) -> list[Op]:
+        """Return operations that heal all active faults, ordered so that each can be proven."""
         indexes = [index for index, runner in self._runners.items() if runner.active is not None]
-        indexes.sort(key=lambda index: lifting_order(self._runners[index].kind))
+        indexes.sort(key=lambda index: healing_order(self._runners[index].kind))
         ops = []
         for index in indexes:
             kind = self._faults[index].kind
@@ -123,9 +123,9 @@ class FaultNemesis:
         return ops
 
     async def heal(self) -> None:
-        """Lift everything, without evidence."""
+        """Heal everything, without evidence."""
         for runner in self._runners.values():
-            await runner.heal()
+            await runner.heal_unverified()
 
     async def undo(self) -> None:
         """After a run that was cut short, heal the faults that would outlive it. The ledger reports what fails."""
@@ -136,7 +136,7 @@ class FaultNemesis:
         for runner in runners:
             if (runner.kind.is_own or runner.change is not None) and not runner.has_failed_to_heal:
                 with suppress(InfrastructureError):
-                    await runner.heal()
+                    await runner.heal_unverified()
 
     def require_healed(self) -> None:
         """Raise `UndoError` if a failure to heal has ended the injection of faults, even if a retry succeeded."""
@@ -156,7 +156,7 @@ class FaultNemesis:
             self._runners[index] = self._create_runner(index, op.value.get("node"))
         runner = self._runners.get(index)
         if runner is None:
-            return op.fail(NOTHING_TO_LIFT)
+            return op.fail(NOTHING_TO_HEAL)
 
         others = [other for other in self._runners.values() if other is not runner and other.active is not None]
         frozen_nodes = _nodes_hit_by(other for other in others if "freezes" in other.kind.needs)
@@ -166,7 +166,7 @@ class FaultNemesis:
         if is_start:
             completion = await self._inject(runner, op, others)
         else:
-            completion = await self._lift(runner, op, others)
+            completion = await self._heal(runner, op, others)
         if completion.type != "ok":
             return completion
         value = {**completion.value, "planned": index}
@@ -210,15 +210,15 @@ class FaultNemesis:
         rivals = [other for other in others if slot and other.kind.slot == slot]
         has_exact_cuts = isinstance(runner.fault, Partition) and runner.fault.exact_cuts is not None
         if rivals and runner.kind.sets_links and not has_exact_cuts:
-            return op.fail(f"in-force: {rivals[0].name} is not lifted yet")
+            return op.fail(f"in-force: {rivals[0].name} is not healed yet")
         if self._head_start_s and planned.scenario:
             await asyncio.sleep(self._head_start_s)
 
         # Aim.
         cluster_status = await self._find_cluster_status_before(planned)
-        lifted_ago_s = None
-        if self._last_lifted_s is not None:
-            lifted_ago_s = asyncio.get_running_loop().time() - self._last_lifted_s
+        healed_ago_s = None
+        if self._last_healed_s is not None:
+            healed_ago_s = asyncio.get_running_loop().time() - self._last_healed_s
         if cluster_status.shards:
             shard = self._choose_shard(planned, cluster_status.shards)
             cluster_status = dataclasses.replace(cluster_status, leader=shard.leader)
@@ -233,7 +233,7 @@ class FaultNemesis:
         if has_exact_cuts:
             rival = _find_rival_on_same_link(runner, rivals, view)
             if rival is not None:
-                return op.fail(f"in-force: {rival.name} is not lifted yet")
+                return op.fail(f"in-force: {rival.name} is not healed yet")
 
         # Inject, and begin to count how often the servers run into the fault.
         encounters = build_encounters(self._cluster, runner.kind.needs, self._find_bystanders(runner))
@@ -254,7 +254,7 @@ class FaultNemesis:
             shard.number for shard in cluster_status.shards if shard.leader in completion.value["nodes"]
         )
         roles_hit = [cluster_status.role(node, roles.get(OLD_LEADER)) for node in completion.value["nodes"]]
-        value = {**completion.value, "roles": roles_hit, "phase": cluster_status.phase(lifted_ago_s)}
+        value = {**completion.value, "roles": roles_hit, "phase": cluster_status.phase(healed_ago_s)}
         return replace(completion, value=value)
 
     def _find_bystanders(self, runner: FaultRunner) -> set[str]:
@@ -264,16 +264,16 @@ class FaultNemesis:
         services = self._plan.find_services()
         return {node for node, service in services.items() if not service.is_called and not service.is_hit} - named
 
-    async def _lift(self, runner: FaultRunner, op: Op, others: Sequence[FaultRunner]) -> Op:
-        """Lift the fault, and record whether the servers ran into it, if that can be counted."""
+    async def _heal(self, runner: FaultRunner, op: Op, others: Sequence[FaultRunner]) -> Op:
+        """Heal the fault, and record whether the servers ran into it, if that can be counted."""
         encounters = self._encounters.get(runner)
         encountered = None
         if encounters is not None and runner.active is not None:
             encountered = await encounters.find_result(runner.active["nodes"])
-        completion = await runner.lift(op, _build_view(self._cluster, others))
+        completion = await runner.heal(op, _build_view(self._cluster, others))
         if completion.type != "ok":
             return completion
-        self._last_lifted_s = asyncio.get_running_loop().time()
+        self._last_healed_s = asyncio.get_running_loop().time()
         if encountered is None:
             return completion
         return replace(completion, value=with_evidence(completion.value, encountered))
@@ -351,7 +351,7 @@ class FaultNemesis:
 
 
 def _with_crash_point(completion: Op, runner: FaultRunner, trigger_node: str | None) -> Op:
-    """If the fault waited for a file call, say so in its completion, and in `runner.active` for when it is lifted."""
+    """If the fault waited for a file call, say so in its completion, and in `runner.active` for when it is healed."""
     trigger = runner.context.planned.after
     if trigger is None or not trigger.is_file_call:
         return completion
@@ -411,7 +411,7 @@ def _find_rival_on_same_link(
     return None
 
 
-def lifting_order(kind: FaultKind) -> tuple[bool, bool, bool, bool]:
+def healing_order(kind: FaultKind) -> tuple[bool, bool, bool, bool]:
     """Return a sort key that puts a fault before those whose evidence it would hide. False sorts first."""
     return (
         "freezes" not in kind.needs,  # first freezes: nothing can be changed on a frozen node

@@ -2,7 +2,7 @@
 
 Evidence comes from probes, which send real traffic over a link. A probe says nothing while an end of the link has no
 power: silence would not prove the cut, and a healed link would stay silent. Such links are not probed, and a partition
-without a single link to probe is neither made nor lifted.
+without a single link to probe is neither made nor healed.
 
 On real nodes, a probe waits a second for silence, which is too slow for a cut that lasts only a second. There the
 evidence is the filter rules that the kernel reports, and the servers' packets that these rules drop (`encounters.py`).
@@ -17,7 +17,7 @@ from contextlib import suppress
 from typing import Final
 
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_lifted
+from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_healed
 from splitbrain.harness.faults.shapes import Shape, draw_shape, shape_from_cuts
 from splitbrain.harness.faults.targets import ClusterView, resolve_cuts
 from splitbrain.interfaces.protocols import Cut, CutsPorts, Net, ReadsFilters
@@ -76,7 +76,7 @@ class Partition:
         text = f"{len(links)} cut links probed, nothing passes ({_format_links(links[:2])}…)"
         return Evidence(text, proven=True, detail=self._detail)
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         links = self._links_with_power()
         if not links:
             # Healing now could never be proven. The caller tries again, and by then the power may be back.
@@ -104,7 +104,7 @@ class Partition:
         if passing:
             return Evidence(f"still passing: {_format_links(passing)}", proven=False, detail=self._detail)
         if self._context.kind not in self._context.probed:
-            self.probing = repeat_until_lifted(self._probe_cut(links))
+            self.probing = repeat_until_healed(self._probe_cut(links))
         text = f"the packet filters block {len(links)} links ({_format_links(links[:2])}…)"
         return Evidence(text, proven=True, detail=self._detail)
 

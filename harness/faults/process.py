@@ -20,7 +20,7 @@ from splitbrain.harness.faults.fault import (
     Nodes,
     describe_nodes,
     on_each_node,
-    repeat_until_lifted,
+    repeat_until_healed,
 )
 from splitbrain.history.faults import FILE_DAMAGE
 from splitbrain.interfaces.protocols import (
@@ -39,7 +39,7 @@ POLL_S: Final = 0.05
 
 
 class Silenced:
-    """Servers that do not answer until the fault is lifted.
+    """Servers that do not answer until the fault is healed.
 
     Args:
         silence, resume: Functions that silence a node's server and undo that.
@@ -63,7 +63,7 @@ class Silenced:
         evidence = await prove_state(self._processes, nodes, self._state)
         return await self._describe_results(evidence, nodes, results)
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         await on_each_node(nodes, self._resume)
         return await prove_state(self._processes, nodes, "running")
 
@@ -86,10 +86,10 @@ class Stop(Silenced):
         self._is_stopping = False
         return evidence
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         if self._is_stopping:  # a crash point cancelled the wait, and a server that is still exiting cannot be started
             await on_each_node(nodes, self._silence)
-        return await super().lift(nodes)
+        return await super().heal(nodes)
 
     async def _describe_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[bool]) -> Evidence:
         """`results` says for each server whether it had to be killed."""
@@ -145,7 +145,7 @@ class Restart:
         results = await on_each_node(nodes, self._restart)
         return Evidence(describe_nodes(nodes, results), proven=set(results) == {"stopped, then running"})
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         await on_each_node(nodes, self._processes.start)
         return await prove_state(self._processes, nodes, "running")
 
@@ -158,7 +158,7 @@ class Restart:
 
 
 class RepeatedRestart:
-    """Restarts servers until the fault is lifted: all of them each time, or one after another.
+    """Restarts servers until the fault is healed: all of them each time, or one after another.
 
     The first restart happens during the injection, which proves it. The others are counted, and reported at the end.
     """
@@ -175,16 +175,16 @@ class RepeatedRestart:
         self._restart_counts = dict.fromkeys(nodes, 0)
         self._ended = False
         evidence = await self._restart(nodes, turn=0)
-        self._task = repeat_until_lifted(self._repeat(nodes))
+        self._task = repeat_until_healed(self._repeat(nodes))
         return evidence
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         self._ended = True
         task = self._task
         self._task = None
         if task is not None:
             await task
-        evidence = await self._single_restart.lift(nodes)
+        evidence = await self._single_restart.heal(nodes)
         counts = describe_nodes(nodes, self._restart_counts.values())
         return Evidence(f"{evidence.text}; restarts: {counts}", proven=evidence.proven)
 
@@ -204,7 +204,7 @@ class RepeatedRestart:
                 return
             try:
                 await self._restart(nodes, turn)
-            except InfrastructureError:  # lifting finds out what is wrong, and reports it
+            except InfrastructureError:  # healing finds out what is wrong, and reports it
                 return
 
     async def _sleep_unless_ended(self, left_s: float) -> None:

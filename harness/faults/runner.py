@@ -1,6 +1,6 @@
-"""The steps that all faults share: choose targets, inject, prove, lift, and prove again.
+"""The steps that all faults share: choose targets, inject, prove, heal, and prove again.
 
-A fault that could not be injected does not abort the run: it is recorded as unproven, and lifted all the same.
+A fault that could not be injected does not abort the run: it is recorded as unproven, and healed all the same.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from splitbrain.plan.script import CATCH_UP, START
 
 
 class FaultRunner:
-    """Injects and lifts one fault, and records the evidence.
+    """Injects and heals one fault, and records the evidence.
 
     Attributes:
         name: Name of the fault in the history: "partition-3".
@@ -40,7 +40,7 @@ class FaultRunner:
         phases: Is told when the fault makes its nodes start, catch up, or do other work.
         outlives_run: Whether the fault changes something that the run does not tear down.
         change: The ledger entry of such a fault, unless it records its own changes.
-        has_failed_to_heal: Whether an attempt to lift such a fault has failed.
+        has_failed_to_heal: Whether an attempt to heal such a fault has failed.
     """
 
     def __init__(self, name: str, kind: FaultKind, context: FaultContext, phases: NodePhases | None = None) -> None:
@@ -84,25 +84,25 @@ class FaultRunner:
             self.active["detail"] = f"{self.context.program} on {self.active['detail']}"
         return _build_completion(op, self.active, evidence)
 
-    async def lift(self, op: Op, view: ClusterView) -> Op:
-        """Undo the fault, and prove that it is gone. A fault that could not be lifted stays active."""
+    async def heal(self, op: Op, view: ClusterView) -> Op:
+        """Undo the fault, and prove that it is gone. A fault that could not be healed stays active."""
         record = self.active
         if record is None:
-            return op.fail("nothing-to-lift")
+            return op.fail("nothing-to-heal")
         if isinstance(self.fault, ChoosesTargets):
             self.fault.view = view
         try:
-            evidence = await self._lift_on(record["nodes"])
+            evidence = await self._heal_on(record["nodes"])
         except NotNow as reason:
             return op.fail(f"not-now: {reason}")
         except InfrastructureError as error:
             self._note_failed_heal(str(error))
-            return op.info(f"not-lifted: {error}")
+            return op.info(f"not-healed: {error}")
         self._deactivate(is_undone=evidence.proven)
         return _build_completion(op, record, evidence)
 
-    async def heal(self) -> None:
-        """Lift the fault if it is active, without evidence."""
+    async def heal_unverified(self) -> None:
+        """Heal the fault if it is active, without evidence."""
         record = self.active
         if record is None:
             return
@@ -110,7 +110,7 @@ class FaultRunner:
             self.fault.view = ClusterView()
         is_undone = False
         with contextlib.suppress(NotNow):
-            is_undone = (await self.fault.lift(record["nodes"])).proven
+            is_undone = (await self.fault.heal(record["nodes"])).proven
         self._deactivate(is_undone=is_undone)
 
     def _record_change(self, nodes: Nodes) -> None:
@@ -145,27 +145,27 @@ class FaultRunner:
             self.phases.note_return(nodes)
         return await self.fault.inject(nodes)
 
-    async def _lift_on(self, nodes: Nodes) -> Evidence:
+    async def _heal_on(self, nodes: Nodes) -> Evidence:
         self.phases.leave(nodes, self.context.kind)
         if self.kind.changes_members:
             # A new member makes its files only once. They must not count as those of a node that serves or restarts.
             await self.phases.enter(nodes, JOIN)
         has_lagged = self.context.planned.writes > 0
         if not has_lagged and self.kind.effect != "kills":
-            return await self._lift_and_leave(nodes)
+            return await self._heal_and_leave(nodes)
         # A node that crashed while it caught up has to go on with that.
         behind = [node for node in nodes if has_lagged or self.phases.find(node) == CATCH_UP]
         await self.phases.enter(behind, CATCH_UP)
         await self.phases.enter([node for node in nodes if node not in behind], START)
         strikes_before = self.phases.strikes
-        evidence = await self._lift_and_leave(nodes)
+        evidence = await self._heal_and_leave(nodes)
         if not evidence.proven and self.phases.strikes > strikes_before:
             return Evidence(f"started, and ran into a crash point: {evidence.text}", proven=True)
         return evidence
 
-    async def _lift_and_leave(self, nodes: Nodes) -> Evidence:
+    async def _heal_and_leave(self, nodes: Nodes) -> Evidence:
         try:
-            return await self.fault.lift(nodes)
+            return await self.fault.heal(nodes)
         finally:
             self.phases.note_return(nodes)
 

@@ -33,7 +33,7 @@ class ClusterView:
 
     Attributes:
         leader: The current leader; None if there is none, or if it does not matter.
-        held: Nodes whose process another fault has stopped. A second fault there could be neither proven nor lifted.
+        held: Nodes whose process another fault has stopped. A second fault there could be neither proven nor healed.
         offline: Nodes without power. No traffic to or from them arrives, whether or not the link is cut.
         roles: The node of each other known role, such as "old-leader". Where several nodes lead, it also has
             "follower-1" and so on, because cluster order does not tell them.

@@ -6,12 +6,12 @@ Measures, with the units in their names:
     unavailable_s_max, _total        periods without a success although clients sent operations; total: those of at
                                      least OUTAGE_S
     failover_s_p50, _max             from the injection of a fault to the first success of an operation begun after it
-    recovery_s_p50, _max             from the lifting of a fault to the first success of an operation begun after it
+    recovery_s_p50, _max             from the healing of a fault to the first success of an operation begun after it
     reads_recovery_s_max, writes_…   from the healing of a fault until these are back at their baseline (`baseline.py`)
 
 Periods are defined as in `statistics`. The certificate lists them, and for every fault:
 
-    failover_s, recovery_s    null if the fault was not lifted or nothing succeeded afterwards; idle time does not count
+    failover_s, recovery_s    null if the fault was not healed or nothing succeeded afterwards; idle time does not count
     unavailable_s             the longest period without a success that overlaps the fault
     dip                       the relative drop in throughput, compared with an equally long period (at least DIP_S)
                               before the fault; null if nothing succeeded in that period
@@ -243,7 +243,7 @@ class Availability:
         return [
             Anomaly("slow-recovery", TIMELY, f"{each.describe()}; the limit is {limit_s:g} s.")
             for each in times
-            if each.proven_s > limit_s and each.fault.lifting_ns < intact_until_ns
+            if each.proven_s > limit_s and each.fault.healing_ns < intact_until_ns
         ]
 
     def _check_recoveries(
@@ -272,7 +272,7 @@ class Availability:
 
             when = f"never, in {chance_s:.2f} s" if recovery_s is None else f"only {recovery_s:.2f} s later"
             sentence = (
-                f"After {window.id} was lifted, the first operation was served {when}; "
+                f"After {window.id} was healed, the first operation was served {when}; "
                 f"at most {limit_s:g} s were promised."
             )
             anomaly = Anomaly(

@@ -276,14 +276,14 @@ def _need_every_kind_of_fault(run: RecordedRun) -> Iterator[Gap]:
 
 
 def _need_proven_faults(run: RecordedRun) -> Iterator[Gap]:
-    """A few faults may lack evidence, if they were lifted and another fault of their kind has evidence."""
+    """A few faults may lack evidence, if they were healed and another fault of their kind has evidence."""
     faults = [fault for fault in run.faults if not fault.hit_nothing]
     proven_kinds = {fault.kind for fault in faults if fault.injected_proven}
-    # A kill is lifted by starting the server, and a damaged server is right to refuse that.
-    liftable = [fault for fault in faults if not fault.facts.crashes or run.may_stay_down.isdisjoint(fault.nodes)]
+    # A kill is healed by starting the server, and a damaged server is right to refuse that.
+    healable = [fault for fault in faults if not fault.facts.crashes or run.may_stay_down.isdisjoint(fault.nodes)]
     unproven_by_event = {
         ("start", "took effect"): [fault for fault in faults if not fault.injected_proven],
-        ("stop", "was lifted"): [fault for fault in liftable if not fault.lifted_proven],
+        ("stop", "was healed"): [fault for fault in healable if not fault.healed_proven],
     }
     for (verb, event), unproven in unproven_by_event.items():
         if not unproven:
@@ -298,7 +298,7 @@ def _need_proven_faults(run: RecordedRun) -> Iterator[Gap]:
         error = _find_error(run, unproven[0], verb)
         why = f" ({error})" if error else ""
         # Where not every kind must occur, one injection that came to nothing is like one that was never drawn.
-        is_one_miss = verb == "start" and len(unproven) == 1 and unproven[0].lifted_proven
+        is_one_miss = verb == "start" and len(unproven) == 1 and unproven[0].healed_proven
         is_tolerated = is_one_miss and _may_leave_out_kinds(run)
         detail = f"There is no evidence that {names} {event}{why}."
         yield Gap(detail, 'See "Faults" in report.html.', is_tolerated=is_tolerated)

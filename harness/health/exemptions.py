@@ -150,7 +150,7 @@ def _refusals_until_restart(faults: Sequence[FaultWindow], exits: Sequence[Serve
             continue
         for node in fault.nodes:
             starts_ns = [to_ns(each.back_s) for each in exits if each.node == node and each.back_s is not None]
-            starts_ns += [each.lifting_ns for each in faults if each.facts.effect == "kills" and node in each.nodes]
+            starts_ns += [each.healing_ns for each in faults if each.facts.effect == "kills" and node in each.nodes]
             starts_ns += [each.start_ns for each in faults if each.facts.effect == "restarts" and node in each.nodes]
             yield _since(fault, (SERVER_NOT_BACK,), (node,), _until_restart(fault, starts_ns))
 
@@ -177,7 +177,7 @@ def _since(
 
 def _until_restart(fault: FaultWindow, starts_ns: Iterable[int]) -> float:
     """Return the last moment before the first of these starts that came once the healing had begun."""
-    return min((start_ns - 1 for start_ns in starts_ns if start_ns >= fault.lifting_ns), default=END_OF_RUN)
+    return min((start_ns - 1 for start_ns in starts_ns if start_ns >= fault.healing_ns), default=END_OF_RUN)
 
 
 NODE_SOURCES: Final = (_lasting_damage, _exits_under_healed_damage, _refusals_until_restart, _explained_exits)

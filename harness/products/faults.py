@@ -23,7 +23,7 @@ def product_fault(
     product: str,
     summary: str,
     inject: Callable[..., Any],
-    lift: Callable[..., Any] | None = None,
+    heal: Callable[..., Any] | None = None,
     *,
     isolated: bool = False,
     is_maintenance: bool = False,
@@ -41,9 +41,9 @@ def product_fault(
         summary: What happens, in a few words.
         inject: Takes the product, its `Members` and the `Node`; returns the evidence as text. An exception means
             that the fault did not take effect, and the report quotes it.
-        lift: Undoes the fault, with the same arguments; None if there is nothing to undo.
+        heal: Undoes the fault, with the same arguments; None if there is nothing to undo.
         target: Which nodes it hits, as for `--target`; "" leaves that to the user.
-        isolated: Whether the nodes are cut off from all others meanwhile, from before `inject` until before `lift`.
+        isolated: Whether the nodes are cut off from all others meanwhile, from before `inject` until before `heal`.
         is_maintenance: Whether `inject` makes the server do work of its own, such as a compaction. Hunts then crash the
             server in the middle of it. They may cancel `inject` for that.
         effect, damage: What it does to the servers, and whether they may exit because of it; see `FaultFacts`.
@@ -56,7 +56,7 @@ def product_fault(
     def make(context: FaultContext) -> Command:
         net = context.interface(Net) if isolated else None
         command = Maintenance if is_maintenance else Command
-        return command(context, inject, lift, net)
+        return command(context, inject, heal, net)
 
     return FaultKind(
         summary=summary,
@@ -96,13 +96,13 @@ class Command:
         self,
         context: FaultContext,
         inject: Callable[..., Any],
-        lift: Callable[..., Any] | None,
+        heal: Callable[..., Any] | None,
         net: Net | None,
     ) -> None:
         self._product: System = registry.load("systems", context.plan.system)
         self._cluster = context.cluster
         self._inject = inject
-        self._lift = lift
+        self._heal = heal
         self._net = net
 
     async def inject(self, nodes: Nodes) -> Evidence:
@@ -115,12 +115,12 @@ class Command:
         cut = f"still passing: {passing}" if passing else f"{len(links)} links are cut"
         return Evidence(f"{cut}; {evidence.text}", proven=evidence.proven and not passing)
 
-    async def lift(self, nodes: Nodes) -> Evidence:
+    async def heal(self, nodes: Nodes) -> Evidence:
         if self._net is not None:
             await self._net.heal()
-        if self._lift is None:
+        if self._heal is None:
             return Evidence("nothing to undo", proven=True)
-        return await self._call(self._lift, nodes)
+        return await self._call(self._heal, nodes)
 
     async def _call(self, action: Callable[..., Any], nodes: Nodes) -> Evidence:
         members = self._product.members_of(self._cluster)

@@ -153,7 +153,7 @@ class Controller:
     async def _heal(self, run: Controls) -> None:
         self._enter_phase("heal")
         async with deadlines.deadline("heal", deadlines.limit_healing_s(run.test.plan)):
-            await run.interpreter.run(phases(*run.nemesis.lifting_ops()))
+            await run.interpreter.run(phases(*run.nemesis.healing_ops()))
             await run.nemesis.heal()
 
     async def _wait_for(self, recovery: Recovery, phase: Phase) -> None:

@@ -21,7 +21,7 @@ DEADLINES_S: Final = {
 MAIN_PHASE_SLACK_S: Final = 120.0
 """Added to the deadline of the main phase, for faults and operations that are still under way at its end."""
 FAULT_S: Final = 60.0
-"""Deadline for injecting or lifting one fault, unless servers may take long to stop."""
+"""Deadline for injecting or healing one fault, unless servers may take long to stop."""
 READY_GRACE_S: Final = 5.0
 """Added to the time that `System.wait_ready` gets, so that its own, more helpful error comes before our timeout."""
 ABANDONED_LOGS_S: Final = 2.0

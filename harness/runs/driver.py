@@ -12,7 +12,7 @@ from splitbrain.generator import Generator, clients, sleep, time_limit
 from splitbrain.generator import any_ as either
 from splitbrain.generator.timing import rush_at_faults
 from splitbrain.harness.faults.schedule.operations import build_final_script, build_main_script
-from splitbrain.harness.faults.schedule.overtime import LiftAtOnce, WithOvertime
+from splitbrain.harness.faults.schedule.overtime import HealAtOnce, WithOvertime
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.runs.controls import Controls
@@ -109,7 +109,7 @@ def _build_main_generator(run: Controls) -> Generator:
     )
     if takes_real_time and not (script.has_triggers or plan.watch_files or plan.upgrade_options):
         # This saves the time until the clients that a fault blocks have timed out.
-        return [generator, LiftAtOnce(run.nemesis.lifting_ops)]
+        return [generator, HealAtOnce(run.nemesis.healing_ops)]
     return generator
 
 

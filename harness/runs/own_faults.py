@@ -2,12 +2,12 @@
 
     [own_faults.pod-kill]
     inject = "kubectl delete pod db-{number} --wait=false"
-    lift = "kubectl wait pod db-{number} --for condition=Ready"
+    heal = "kubectl wait pod db-{number} --for condition=Ready"
 
 `declare_own_faults` makes each a `FaultKind` that is found by its name, like any other. The commands are always those
 of the run's own plan.
 
-The lifting command is written to the ledger before the fault is injected, and removed once it has succeeded and
+The healing command is written to the ledger before the fault is injected, and removed once it has succeeded and
 `prove` fails. So it runs however the run ends, or else in `splitbrain cleanup` or the next run.
 """
 
@@ -109,8 +109,8 @@ def check_own_faults(plan: Plan, system: System) -> None:
             raise PlanError(f"The fault {name} runs commands, so it cannot run in the simulation: choose another --on.")
         if not 0 < own.timeout_s <= TIMEOUT_S_MAX:
             raise PlanError(f"own_faults.{name}.timeout_s must be above 0 and at most {TIMEOUT_S_MAX:g}.")
-        if not own.inject.strip() or not own.lift.strip():
-            raise PlanError(f'own_faults.{name} needs `inject` and `lift`. If nothing is to be undone: lift = "true".')
+        if not own.inject.strip() or not own.heal.strip():
+            raise PlanError(f'own_faults.{name} needs `inject` and `heal`. If nothing is to be undone: heal = "true".')
         if own.target:
             validate(own.target, plan.node_names())
         for field, command in own.list_commands().items():
@@ -120,7 +120,7 @@ def check_own_faults(plan: Plan, system: System) -> None:
                     raise PlanError(f"own_faults.{name}.{field}: {plan.system} has no port {port!r}.")
 
 
-# ── injecting and lifting ────────────────────────────────────────────────────────────────────────────────────────────
+# ── injecting and healing ────────────────────────────────────────────────────────────────────────────────────────────
 
 
 class CommandFault:
@@ -162,15 +162,15 @@ class CommandFault:
             return Evidence(f"`inject` succeeded, but after {own.timeout_s:g} s `prove` {failure}", proven=False)
         return Evidence("`inject` and `prove` succeeded", proven=True)
 
-    async def lift(self, nodes: Nodes) -> Evidence:
-        """Raises `UndoError` if that fails, so that the fault stays active and is lifted again.
+    async def heal(self, nodes: Nodes) -> Evidence:
+        """Raises `UndoError` if that fails, so that the fault stays active and is healed again.
 
         The commands run on threads, so cancelling the run does not cut them short.
         """
         await asyncio.gather(*(asyncio.to_thread(change.undo) for change in self._changes))
         if not self._own.prove:
-            return Evidence("`lift` succeeded", proven=True)
-        return Evidence("`lift` succeeded, and `prove` no longer does", proven=True)
+            return Evidence("`heal` succeeded", proven=True)
+        return Evidence("`heal` succeeded, and `prove` no longer does", proven=True)
 
     def _fill(self, command: str, nodes: Nodes) -> list[str]:
         """Return the command for each of these nodes, without repetitions. Without nodes, return that of the first."""
@@ -179,7 +179,7 @@ class CommandFault:
         return list(dict.fromkeys(fill_placeholders(command, node, members.nodes) for node in chosen))
 
     async def _record_and_inject(self, nodes: Nodes, deadline_s: float) -> str:
-        """Run `inject`, and return as `_run_all` does. Until it ends, the ledger also has a second, delayed `lift`."""
+        """Run `inject`, and return as `_run_all` does. Until it ends, the ledger also has a second, delayed `heal`."""
         ledger = self._context.cluster.ledger
         assert ledger is not None
         entries = list(self._build_entries(nodes))
@@ -202,48 +202,48 @@ class CommandFault:
                 await asyncio.wait([injecting])
 
     def _build_entries(self, nodes: Nodes) -> Iterator[LedgerEntry]:
-        """Yield one entry for each distinct lifting command, with the proofs of the nodes that it heals."""
+        """Yield one entry for each distinct healing command, with the proofs of the nodes that it heals."""
         own = self._own
         directory = str(Path.cwd())
-        variables = fingerprint_variables(f"{own.lift}\n{own.prove}", TARGET_VARIABLES)
+        variables = fingerprint_variables(f"{own.heal}\n{own.prove}", TARGET_VARIABLES)
         details = {"directory": directory, "timeout_s": str(own.timeout_s), "process": THIS_PROCESS}
-        for lift in self._fill(own.lift, nodes):
-            healed = [node for node in nodes if self._fill(own.lift, [node]) == [lift]]
+        for heal in self._fill(own.heal, nodes):
+            healed = [node for node in nodes if self._fill(own.heal, [node]) == [heal]]
             proofs = self._fill(own.prove, healed) if own.prove else []
-            texts = {"lift": lift} | {f"prove {number}": proof for number, proof in enumerate(proofs)}
-            is_list = any(separator in lift for separator in (";", "\n", "||"))  # `&&` would guard only its first part
-            remedy = f"cd {shlex.quote(directory)} && " + (f"({lift}\n)" if is_list else lift)
+            texts = {"heal": heal} | {f"prove {number}": proof for number, proof in enumerate(proofs)}
+            is_list = any(separator in heal for separator in (";", "\n", "||"))  # `&&` would guard only its first part
+            remedy = f"cd {shlex.quote(directory)} && " + (f"({heal}\n)" if is_list else heal)
             yield LedgerEntry("fault", self._context.kind, remedy, details, texts, variables)
 
 
-def lift_fault(entry: LedgerEntry) -> bool:
-    """The ledger's undo function for a fault: run its `lift`, and wait until its `prove` fails.
+def heal_fault(entry: LedgerEntry) -> bool:
+    """The ledger's undo function for a fault: run its `heal`, and wait until its `prove` fails.
 
     Raises:
         InfrastructureError: The fault may still be in effect.
     """
-    is_second_lift = "not_before" in entry.details
-    if is_second_lift:
+    is_second_heal = "not_before" in entry.details
+    if is_second_heal:
         _wait_for_late_effect(float(entry.details["not_before"]))
     is_own_run = entry.details["process"] == THIS_PROCESS
     # In the run itself, a `prove` that cannot start is a mistake in the plan, which its report names. Elsewhere, it
-    # shows that a tool is missing, which `lift` may need too.
+    # shows that a tool is missing, which `heal` may need too.
     in_effect = (0,) if is_own_run else (0, *CANNOT_RUN)
-    lift, *proofs = entry.commands.values()
+    heal, *proofs = entry.commands.values()
     # Only the run itself knows the secrets that the commands may print.
     shell = partial(ShellCommand, directory=entry.details["directory"], quotes_output=is_own_run)
     timeout_s = float(entry.details["timeout_s"])
 
     async def run_commands() -> None:
         deadline_s = asyncio.get_running_loop().time() + timeout_s
-        status, description = await _run(shell(lift), deadline_s, dies_with_us=False)
+        status, description = await _run(shell(heal), deadline_s, dies_with_us=False)
         if status != 0:
-            raise InfrastructureError(f"`lift` {description}.")
+            raise InfrastructureError(f"`heal` {description}.")
         if failure := await _await_proofs(proofs, deadline_s, lambda status: status not in in_effect, shell):
-            raise InfrastructureError(f"`lift` succeeded, but after {timeout_s:g} s `prove` {failure}.")
+            raise InfrastructureError(f"`heal` succeeded, but after {timeout_s:g} s `prove` {failure}.")
 
     asyncio.run(run_commands())
-    return not is_second_lift
+    return not is_second_heal
 
 
 def _wait_for_late_effect(until_unix_s: float) -> None:
@@ -252,7 +252,7 @@ def _wait_for_late_effect(until_unix_s: float) -> None:
     if seconds > shutdown.get_time_left_s() / 2:
         raise InfrastructureError(reason)
     if seconds > 0:
-        output.warn(f"{reason} `lift` runs again then.")
+        output.warn(f"{reason} `heal` runs again then.")
         clock.sleep_s(seconds)
 
 

@@ -150,9 +150,9 @@ def cut_before(plan: Plan, time_s: float, started_ns: int = 0) -> Plan | None:
 
 
 def end_at(plan: Plan, time_s: float) -> Plan:
-    """End the main phase at `time_s`, or when the last timed fault is lifted if that is later."""
-    lifted_s = [fault.at_s + (fault.duration_s or 0.0) for fault in list_faults(plan) if fault.is_timed]
-    limit_s = round(max([time_s, *lifted_s]) + SLACK_S, 3)
+    """End the main phase at `time_s`, or when the last timed fault is healed if that is later."""
+    healed_s = [fault.at_s + (fault.duration_s or 0.0) for fault in list_faults(plan) if fault.is_timed]
+    limit_s = round(max([time_s, *healed_s]) + SLACK_S, 3)
     return replace(plan, time_limit_s=min(plan.time_limit_s, limit_s))
 
 

@@ -31,7 +31,7 @@ FAULTS_MAX: Final = 4
 BEFORE_UNITS: Final = 3.0
 """How long a window may extend before its first fault, in multiples of `edits.unit_s`."""
 AFTER_UNITS: Final = 12.0
-"""How long it may extend after its last fault is lifted."""
+"""How long it may extend after its last fault is healed."""
 NEAR_UNITS: Final = 2.0
 """An operation is near a fault or the witness if it begins up to this long before it, or twice as long after it."""
 TRIGGER_COUNTS: Final = (1, 2, 3, 5, 8, 13)

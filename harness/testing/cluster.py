@@ -126,7 +126,7 @@ class DrivenCluster:
 
     @contextmanager
     def fault(self, kind: str, target: str, **fields: Any) -> Iterator[tuple[str, ...]]:
-        """Inject a fault, yield the nodes that it hit, and lift it after the block.
+        """Inject a fault, yield the nodes that it hit, and heal it after the block.
 
         Args:
             kind: Any but those of `USUAL_FAULTS` must be in the plan's `nemesis`.
@@ -135,7 +135,7 @@ class DrivenCluster:
 
         Raises:
             PlanError: The kind or the target does not fit the plan.
-            InfrastructureError: The fault could not be injected or lifted, as when no node leads.
+            InfrastructureError: The fault could not be injected or healed, as when no node leads.
         """
         __tracebackhide__ = True
         kind = FAULT_ALIASES.get(kind, kind)
@@ -143,7 +143,7 @@ class DrivenCluster:
         try:
             yield nodes
         finally:
-            self._run.lift(index)
+            self._run.heal(index)
 
     @contextmanager
     def record(self, f: str, key: Any = None, value: Any = None, *, node: str | None = None) -> Iterator[RecordedCall]:
@@ -273,7 +273,7 @@ class DrivenRun:
             self._idle_process_of[threading.get_ident()] = int(invocation.process)
 
     def inject(self, fault: PlannedFault) -> tuple[int, tuple[str, ...]]:
-        """Inject a fault. Returns its index for `lift`, and the nodes that it hit."""
+        """Inject a fault. Returns its index for `heal`, and the nodes that it hit."""
         plan = self.test.plan
         if self._main_phase_ended.done():
             raise UsageError("No fault can follow `cluster.recover()`.")
@@ -294,8 +294,8 @@ class DrivenRun:
 
         return self.call(start)
 
-    def lift(self, index: int) -> None:
-        """Lift a fault, unless the end of the main phase has done that."""
+    def heal(self, index: int) -> None:
+        """Heal a fault, unless the end of the main phase has done that."""
 
         async def stop() -> None:
             fault = self._faults[index]

@@ -144,7 +144,7 @@ def _render_checkers(verdicts: tuple[Verdict, ...]) -> str:
 
 
 def _render_faults(faults: Sequence[FaultEvidence]) -> str:
-    head = ("fault", "what", "from", "lifted after", "evidence", "hit", *FIGURES)
+    head = ("fault", "what", "from", "healed after", "evidence", "hit", *FIGURES)
     body = _render_table(head, [_list_fault_cells(fault) for fault in faults[:_FAULTS_MAX]])
     if len(faults) > _FAULTS_MAX:
         body += f"\n\nand {format_count(len(faults) - _FAULTS_MAX, 'more fault')}"

@@ -414,7 +414,7 @@ def _assign_places(moments: Sequence[Moment]) -> dict[str, int]:
     actors: list[str] = []
     victims: list[str] = []
     for moment in moments:
-        if moment.form not in ("fault", "lifted"):
+        if moment.form not in ("fault", "healed"):
             actors += moment.nodes
         elif moment.form == "fault" and len(moment.nodes) == 1:
             victims += moment.nodes

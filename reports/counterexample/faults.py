@@ -17,21 +17,21 @@ _NUMBER_WORDS: Final = ("no", "one", "two", "three", "four", "five", "six", "sev
 
 
 def backdate_fault_ends(faults: Iterable[FaultEvidence], events: Iterable[Op]) -> tuple[FaultEvidence, ...]:
-    """Return the faults, with `stop_ns` moved to the time when the nemesis began to lift them.
+    """Return the faults, with `stop_ns` moved to the time when the nemesis began to heal them.
 
-    `FaultEvidence.stop_ns` is when the lifting was also proven. Probes take time, and the servers do not wait.
+    `FaultEvidence.stop_ns` is when the healing was also proven. Probes take time, and the servers do not wait.
     """
     last_invocation_ns: dict[str, int | None] = {}  # by function
-    lifting_ns: dict[Any, int | None] = {}  # by the id of the fault
+    healing_ns: dict[Any, int | None] = {}  # by the id of the fault
     for op in events:
         if op.type == "invoke":
             last_invocation_ns[op.f] = op.time
         elif op.f.startswith("stop-") and isinstance(op.value, dict):
-            lifting_ns[op.value.get("fault")] = last_invocation_ns.get(op.f)
+            healing_ns[op.value.get("fault")] = last_invocation_ns.get(op.f)
     backdated = []
     for fault in faults:
-        if fault.stop_ns is not None and lifting_ns.get(fault.fault):
-            backdated.append(replace(fault, stop_ns=lifting_ns[fault.fault]))
+        if fault.stop_ns is not None and healing_ns.get(fault.fault):
+            backdated.append(replace(fault, stop_ns=healing_ns[fault.fault]))
         else:
             backdated.append(fault)
     return tuple(backdated)

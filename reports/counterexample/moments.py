@@ -227,7 +227,7 @@ class Narrator:
             elif room > 0:
                 room -= 1
                 text = describe_fault_end(faults[draft.fault])
-                end = replace(draft, time_ns=draft.stop_ns, stop_ns=None, form="lifted", text=text)
+                end = replace(draft, time_ns=draft.stop_ns, stop_ns=None, form="healed", text=text)
                 drafts += [draft, end]
             else:
                 duration = format_pause(draft.stop_ns - (draft.time_ns or 0))

@@ -19,13 +19,13 @@ from splitbrain.verdicts.verdict import Anomaly
 def find_slow_recoveries(
     history: History, anomalies: Sequence[Anomaly], faults: Sequence[FaultEvidence]
 ) -> Iterator[AnomalyExample]:
-    """Yield an example for each anomaly that names a lifted fault: the first answer after it, and the first success."""
-    lifted_ns = {fault.fault: fault.stop_ns for fault in faults if fault.stop_ns is not None}
+    """Yield an example for each anomaly that names a healed fault: the first answer after it, and the first success."""
+    healed_ns = {fault.fault: fault.stop_ns for fault in faults if fault.stop_ns is not None}
     for anomaly in anomalies:
         fault = anomaly.certificate.get("fault")
-        if anomaly.ops or not isinstance(fault, str) or fault not in lifted_ns:
+        if anomaly.ops or not isinstance(fault, str) or fault not in healed_ns:
             continue
-        calls = _list_until_success(history, lifted_ns[fault])
+        calls = _list_until_success(history, healed_ns[fault])
         if not calls:
             continue
         summary = sanitize(anomaly.sentence, SENTENCE_LIMIT) + _describe_failures(history, calls)

@@ -142,7 +142,7 @@ def read_node_clocks(history: History, end_ns: float) -> NodeClocks:
     anchors_ns = []
     for fault in fault_windows(history.fault_events, history.header.fault_kinds):
         if fault.facts.effect != "shifts clocks":
-            anchors_ns += [fault.start_ns, fault.lifting_ns]
+            anchors_ns += [fault.start_ns, fault.healing_ns]
             continue
         for node in fault.nodes:
             # A clock changes at some moment while a fault is injected or healed, so the periods overlap there.
@@ -150,7 +150,7 @@ def read_node_clocks(history: History, end_ns: float) -> NodeClocks:
             injected_ns = measured[0].end_ns if measured else fault.start_ns
             periods.setdefault(node, []).append(_Period(right_since_ns.get(node, -math.inf), injected_ns))
             periods[node] += _list_skewed_periods(fault, measured, end_ns)
-            right_since_ns[node] = fault.lifting_ns or end_ns
+            right_since_ns[node] = fault.healing_ns or end_ns
     for node, since_ns in right_since_ns.items():
         periods[node].append(_Period(since_ns, end_ns))
     return NodeClocks(periods).with_anchors(anchors_ns)

@@ -20,7 +20,7 @@ import msgspec
 from splitbrain.reports.text import format_json
 from splitbrain.verdicts.fault_facts import Family
 
-Form = Literal["fault", "lifted", "election", "step-down", "deletion", "snapshot", "restart", "upgrade", "operation"]
+Form = Literal["fault", "healed", "election", "step-down", "deletion", "snapshot", "restart", "upgrade", "operation"]
 RowOutcome = Literal["valid", "violation", "inconclusive", "untested"]
 State = Literal["leader", "replaced", "follower"]
 
@@ -147,7 +147,7 @@ class NodeFault(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         condition: "cut off", "paused", "off" (killed, or without power), or the kind of any other fault.
-        start_ns, stop_ns: stop is None when the fault was never lifted.
+        start_ns, stop_ns: stop is None when the fault was never healed.
         fault: the id of the fault, or "upgrade".
         family: decides how it is drawn.
     """

@@ -479,7 +479,7 @@ def _describe_fault(number: int, fault: FaultEvidence) -> dict[str, Any]:
         "number": number,
         "name": format_fault_name(fault),
         "start": f"{fault.start_ns / 1e9:.2f} s",
-        "length": "never lifted" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),
+        "length": "never healed" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),
         "proven": fault.proven,
         "hit": describe_circumstance(fault),
         "figures": format_figures(fault),

@@ -9,7 +9,7 @@ The phase is the first of these that applies:
 
     electing      no node that answers is the leader
     catching up   a reachable node lacks entries that others have had for CATCHING_UP_MS
-    recovering    another fault was lifted less than RECOVERING_S ago
+    recovering    another fault was healed less than RECOVERING_S ago
     steady        none of these
 
 A circumstance is (fault type, role, phase). A fault counts once for each role that it hit, and only if it is proven.
@@ -104,13 +104,13 @@ class ClusterStatus:
             return OLD_LEADER
         return FOLLOWER
 
-    def phase(self, lifted_s_ago: float | None) -> str:
-        """Return the cluster's phase, given how many seconds ago the last fault was lifted."""
+    def phase(self, healed_s_ago: float | None) -> str:
+        """Return the cluster's phase, given how many seconds ago the last fault was healed."""
         if self.leader is None:
             return ELECTING
         if self.catching_up:
             return CATCHING_UP
-        if lifted_s_ago is not None and lifted_s_ago < RECOVERING_S:
+        if healed_s_ago is not None and healed_s_ago < RECOVERING_S:
             return RECOVERING
         return STEADY
 

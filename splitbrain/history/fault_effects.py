@@ -137,10 +137,10 @@ def _find_refutation(history: History, fault: FaultWindow, faults: Sequence[Faul
         return ""
     if fault.is_cut_short:  # the server was still stopping
         return ""
-    # A crash during a stop ends when either of them is lifted, because both start the server.
+    # A crash during a stop ends when either of them is healed, because both start the server.
     stops = [other for other in faults if other.is_cut_short and not set(other.nodes).isdisjoint(fault.nodes)]
-    liftings = [stop.certain_until for stop in stops if (stop.certain_until or 0) > fault.start_index]
-    certain_until = min(filter(None, [fault.certain_until, *liftings]))
+    heals = [stop.certain_until for stop in stops if (stop.certain_until or 0) > fault.start_index]
+    certain_until = min(filter(None, [fault.certain_until, *heals]))
     operations = history.operations
     silenced_codes = [code for code, name in enumerate(operations.names) if name in fault.nodes]
     answered = np.flatnonzero(

@@ -1,18 +1,18 @@
 """Turns the fault events of a history into windows that say when each fault was active.
 
-The process `NEMESIS` injects a fault with the operation `start-<kind>` and lifts it with `stop-<kind>`. The value of
+The process `NEMESIS` injects a fault with the operation `start-<kind>` and heals it with `stop-<kind>`. The value of
 the completion says what was done, and gives the evidence:
 
     {"fault": "partition-3", "kind": "partition", "nodes": ["n1"], "detail": "n1 n2 | n3 n4 n5",
      "proven": true, "evidence": "n3 did not receive what n1 sent, probed 12 ms after the cut."}
 
-The completion of the stop carries the same "fault", or "all": true if it lifts all faults of its kind.
+The completion of the stop carries the same "fault", or "all": true if it heals all faults of its kind.
 
-A window opens when the injection is *invoked*, and closes when the lifting *completes*. In between, the fault may have
+A window opens when the injection is *invoked*, and closes when the healing *completes*. In between, the fault may have
 been in force; outside, it certainly was not.
 
 An injection that ends `fail` did not happen, and neither did one that ends `info` with an error of NOT_DONE: there was
-no target. A lifting that ends `info` "nothing-to-lift" closes the window all the same, unproven.
+no target. A healing that ends `info` "nothing-to-heal" closes the window all the same, unproven.
 
 Limits: malformed fault events raise no error. A start without a usable completion still opens a window, which is
 unproven and named by its kind and number. A stop that matches no open window is ignored.
@@ -29,22 +29,22 @@ from splitbrain.verdicts.fault_facts import NO_KINDS, FaultFacts, find_facts
 
 NOT_DONE: Final = frozenset({"no-target", "nothing-to-cut", "unknown-fault"})
 """The error codes with which the nemesis reports that it didn't attempt a fault."""
-NOTHING_TO_LIFT: Final = "nothing-to-lift"
+NOTHING_TO_HEAL: Final = "nothing-to-heal"
 WITHOUT_PROOF: Final = "without_proof"
 """The field of an injection that is true if its only evidence is the success of the user's command."""
 FILE_DAMAGE: Final = "file_damage"
 """The field of a power failure's completion that lists for each node what became of its files."""
 KILLED_TO_HEAL: Final = "killed_to_heal"
-"""The field of a lifting that lists the nodes whose servers had to be killed for it."""
+"""The field of a healing that lists the nodes whose servers had to be killed for it."""
 CUT_SHORT: Final = "cut_short"
 """The field of an injection that is true if a crash point in its phase came before it was complete."""
 ONLY_BYSTANDERS: Final = "only_bystanders"
-"""The field of a lifting that is true if only the packets of bystanders met the fault (`faults/encounters.py`)."""
+"""The field of a healing that is true if only the packets of bystanders met the fault (`faults/encounters.py`)."""
 
 
 @dataclass(frozen=True)
 class FaultWindow:
-    """One fault, from the invocation of its injection to the completion of its lifting.
+    """One fault, from the invocation of its injection to the completion of its healing.
 
     Attributes:
         id: Such as "partition-3".
@@ -57,21 +57,21 @@ class FaultWindow:
         detail: A description for people, such as "n1 n2 | n3 n4 n5".
         roles, phase: The role of each node, and what the cluster was doing, when the fault was injected; empty if
             that is unknown (`splitbrain.history.circumstances`).
-        start_ns, stop_ns: Times since the start of the run; `stop_ns` is None if it was never lifted. A history without
+        start_ns, stop_ns: Times since the start of the run; `stop_ns` is None if it was never healed. A history without
             times has 0 and None.
         start_index, stop_index: The same two moments as indexes of events.
         injected_proven: Whether evidence shows that it took effect.
-        lifted_proven: Whether evidence shows that it was lifted.
+        healed_proven: Whether evidence shows that it was healed.
         evidence: Sentences, first those about the injection.
         reached: Whether the servers ran into it; None if that isn't counted (`harness.faults.encounters`).
         is_unmet: Whether the servers' encounters with it were counted, and there was none. If it was too short to
             expect one, `reached` is None all the same.
         only_bystanders: Whether all packets that met it were from or to services that are neither called nor hit.
-        lifting_ns: When the first attempt to lift it began; 0 if there was none.
+        healing_ns: When the first attempt to heal it began; 0 if there was none.
         is_cut_short: Whether a crash point in its phase came before its injection was complete.
         hit_nothing: Whether the servers that it was to end or to pause had all exited already.
         certain_from, certain_until: It was certainly in force between these two events: the completion of the
-            injection, and the first attempt to lift it (None if there was none).
+            injection, and the first attempt to heal it (None if there was none).
         refutation: A sentence that refutes the evidence, from `splitbrain.history.fault_effects`; else "".
         stored_facts: The facts of its kind, if the history brings them. Use `facts`.
     """
@@ -87,7 +87,7 @@ class FaultWindow:
     start_index: int = 0
     stop_index: int | None = None
     injected_proven: bool = False
-    lifted_proven: bool = False
+    healed_proven: bool = False
     evidence: tuple[str, ...] = ()
     reached: bool | None = None
     certain_from: int = 0
@@ -99,7 +99,7 @@ class FaultWindow:
     killed_to_heal: tuple[str, ...] = ()
     is_unmet: bool = False
     only_bystanders: bool = False
-    lifting_ns: int = 0
+    healing_ns: int = 0
     is_cut_short: bool = False
     hit_nothing: bool = False
     stored_facts: FaultFacts | None = None
@@ -117,8 +117,8 @@ class FaultWindow:
 
     @property
     def proven(self) -> bool:
-        """Whether it had an effect and was lifted."""
-        return self.had_effect and self.lifted_proven
+        """Whether it had an effect and was healed."""
+        return self.had_effect and self.healed_proven
 
     @property
     def sides(self) -> tuple[tuple[str, ...], ...]:
@@ -174,7 +174,7 @@ class _WindowBuilder:
         if verb == "start":
             self._complete_injection(invocation, op, kind)
         else:
-            self._complete_lifting(invocation or op, op, kind)
+            self._complete_healing(invocation or op, op, kind)
 
     def _open_window(self, op: Op, kind: str) -> int:
         self._injections += 1
@@ -215,9 +215,9 @@ class _WindowBuilder:
         self.windows[number] = window
         self._open[window.id] = number
 
-    def _complete_lifting(self, invocation: Op, op: Op, kind: str) -> None:
+    def _complete_healing(self, invocation: Op, op: Op, kind: str) -> None:
         """Close the window that the completion names; without a name, the newest open one of its kind, or all."""
-        if op.type == "fail" and _parse_error_code(op) != NOTHING_TO_LIFT:
+        if op.type == "fail" and _parse_error_code(op) != NOTHING_TO_HEAL:
             return  # the fault is still active
         fields = _read_fields(op)
         named_id = _read_text(fields, "fault")
@@ -240,8 +240,8 @@ class _WindowBuilder:
             reached = None
         window = replace(
             window,
-            lifted_proven=op.type == "ok" and fields.get("proven") is True,
-            lifting_ns=window.lifting_ns or invocation.time or 0,
+            healed_proven=op.type == "ok" and fields.get("proven") is True,
+            healing_ns=window.healing_ns or invocation.time or 0,
             is_unmet=fields.get("unmet") is True or reached is False,
             only_bystanders=fields.get(ONLY_BYSTANDERS) is True,
             certain_until=window.certain_until or invocation.index,
@@ -250,8 +250,8 @@ class _WindowBuilder:
             refutation=_read_text(fields, "refutation"),
             evidence=window.evidence + _read_evidence(op, fields),
         )
-        # An indeterminate lifting leaves the window open for the next attempt.
-        if op.type == "ok" or _parse_error_code(op) == NOTHING_TO_LIFT:
+        # An indeterminate healing leaves the window open for the next attempt.
+        if op.type == "ok" or _parse_error_code(op) == NOTHING_TO_HEAL:
             window = replace(window, stop_ns=op.time, stop_index=op.index)
             del self._open[fault_id]
         self.windows[number] = window

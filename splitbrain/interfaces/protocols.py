@@ -197,7 +197,7 @@ class CutsPorts(Net, Protocol):
         """Replace all active port cuts with `cuts` of a TCP `port`. They are silent unless `reset` is set."""
 
     async def resets(self, cuts: Iterable[Cut]) -> None:
-        """As `Net.cut`, but each connection is answered with a reset; () lifts all."""
+        """As `Net.cut`, but each connection is answered with a reset; () heals all."""
 
     async def connects(self, source: str, destination: str, port: int) -> Literal["open", "refused", "silent"]:
         """Try a TCP connection from the node `source` to a `port` of `destination` (evidence for a fault)."""
@@ -284,8 +284,8 @@ class BreaksDisks(Disks, Protocol):
     async def break_disk(self, node: str, kind: str) -> str:
         """Break the disk and return evidence as text, such as the error of a test write."""
 
-    async def mend_disk(self, node: str) -> DiskRepair:
-        """Lift whatever `break_disk` did. Idempotent."""
+    async def repair_disk(self, node: str) -> DiskRepair:
+        """Heal whatever `break_disk` did. Idempotent."""
 
     async def corrupt(self, node: str, path: str, kind: str, amount: int, seed: int) -> str:
         """Damage a file permanently, and return a description.
@@ -692,10 +692,10 @@ class ChangesMembers(Protocol):
 
 
 class Nemesis(Protocol):
-    """Injects and lifts faults."""
+    """Injects and heals faults."""
 
     async def invoke(self, op: Op) -> Op:
-        """Inject or lift a fault. The completion is an `ok` with evidence in its value, or else has an error."""
+        """Inject or heal a fault. The completion is an `ok` with evidence in its value, or else has an error."""
 
 
 Progress = Callable[[str], None]

@@ -71,18 +71,18 @@ class Service(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=T
 
 
 class OwnFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True, omit_defaults=True):
-    """A fault type that shell commands inject and lift (`runs/own_faults.py`).
+    """A fault type that shell commands inject and heal (`runs/own_faults.py`).
 
     Attributes:
-        inject, lift: The commands. They run on this machine, and may have placeholders such as {node}.
+        inject, heal: The commands. They run on this machine, and may have placeholders such as {node}.
         prove: A command that succeeds while the fault is in force, and only then; "" if there is none.
         target: The nodes that it always hits, whatever the plan's target is; "" for none.
         effect, summary: As in `FaultFacts`.
-        timeout_s: How long `inject` or `lift` may take, together with the proof.
+        timeout_s: How long `inject` or `heal` may take, together with the proof.
     """
 
     inject: str
-    lift: str
+    heal: str
     prove: str = ""
     target: str = ""
     effect: str = "other"
@@ -91,7 +91,7 @@ class OwnFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
 
     def list_commands(self) -> dict[str, str]:
         """Return its commands by the name of their field."""
-        return {"inject": self.inject, "lift": self.lift, "prove": self.prove}
+        return {"inject": self.inject, "heal": self.heal, "prove": self.prove}
 
     def masked(self) -> OwnFault:
         """Return it with the passwords in its commands masked."""

@@ -42,7 +42,7 @@ Faults that follow each other in the list and name the same `scenario` keep the 
     scenario = "cut, then kill"
     kind = "kill"
     target = "there"                 # the node that the fault before it hit
-    cue = "lifted"                   # at_s counts from the end of the fault before it, not from its start
+    cue = "healed"                   # at_s counts from the end of the fault before it, not from its start
     at_s = 0.1
     duration_s = 0.2
 
@@ -89,7 +89,7 @@ EFFECTS: Final = (*DISK_EVENTS, SEND, SENT)
 """The disk and message events, at which a fault can take effect immediately."""
 THERE: Final = "there"
 """As a fault's target: the node at which its trigger happened; in a scenario, the one that the fault before it hit."""
-Cue = Literal["started", "lifted", "replaced", "lagged"]
+Cue = Literal["started", "healed", "replaced", "lagged"]
 Until = Literal["", "elected", "served", "last", "lagged"]
 
 
@@ -230,7 +230,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
         at_s: Seconds from the beginning of the main phase. In a scenario, it counts from the `cue`, and for the
             scenario's first fault from when the cluster serves again.
         after: A trigger to wait for. It counts events from `at_s` on.
-        duration_s: Seconds from when it took effect until it is lifted; None to keep it until the final heal.
+        duration_s: Seconds from when it took effect until it is healed; None to keep it until the final heal.
         target: As in a plan, or `THERE`.
         partition: The shape, as in a plan.
         cuts: The one-way cuts of a partition, reset or port fault, instead of target and shape. Each end is a node, or
@@ -239,14 +239,14 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
         offset_ms: How far a clock jumps; None for a random distance.
         draw: The seed of the fault's remaining random choices.
         scenario: The scenario that it belongs to; "" for none.
-        cue: What must have happened to the fault before it: it "started", it was "lifted", or the leader that it hit
+        cue: What must have happened to the fault before it: it "started", it was "healed", or the leader that it hit
             was "replaced" by one that serves. If no successor is seen, this fault is given up. Or its node
             has "lagged" by its `writes`.
         until: In a scenario, `duration_s` counts from when another leader is "elected", or has "served" a write. The
             wait is bounded (`faults/schedule/pacing.py`). With "last", it counts from the start of the last fault.
             With "lagged", it counts from when its node lags by `writes`.
         writes: In a scenario, its node has lagged once this many writes were acknowledged without it. The wait is
-            bounded. When the fault is lifted, the node is in the phase "catch-up".
+            bounded. When the fault is healed, the node is in the phase "catch-up".
         hit: The nodes that it hit in the recorded run; informational only.
     """
 

@@ -47,7 +47,7 @@ class Verbs(msgspec.Struct, frozen=True):
 
     Attributes:
         start: When it begins, for one node and for several, as in ("is killed", "are killed").
-        end: When it is lifted, as in ("starts again", "start again").
+        end: When it is healed, as in ("starts again", "start again").
     """
 
     start: tuple[str, str]
@@ -70,8 +70,8 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
     Attributes:
         summary: The same in a few words.
         effect: "cuts": nodes cannot talk to each other. "degrades": links are slow or unreliable. "kills": servers are
-            down until it is lifted. "restarts": servers end and start again while it lasts. "pauses": servers stand
-            still until it is lifted. "shifts clocks": wall clocks are wrong. "fails over": another node is promoted.
+            down until it is healed. "restarts": servers end and start again while it lasts. "pauses": servers stand
+            still until it is healed. "shifts clocks": wall clocks are wrong. "fails over": another node is promoted.
             "disturbs clients": messages between clients and servers are lost or late.
         damage: When a server that it hit may exit. "none": never. "while active": if it ran during the fault. "while
             recovering": also if it was started just after the fault. "until restarted": if it ran during the fault,
@@ -109,7 +109,7 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def silences(self) -> bool:
-        """Whether servers answer nothing until it is lifted."""
+        """Whether servers answer nothing until it is healed."""
         return self.effect in ("kills", "pauses")
 
     @property

@@ -23,8 +23,8 @@ class FaultEvidence(msgspec.Struct, frozen=True):
         nodes: The nodes that it hit.
         detail: A description for people, such as the shape of a partition.
         start_ns: When it was injected, from the start of the run.
-        stop_ns: When it was lifted; null if it never was.
-        proven: Whether there is evidence for both its injection and its lifting, and none that the servers missed it.
+        stop_ns: When it was healed; null if it never was.
+        proven: Whether there is evidence for both its injection and its healing, and none that the servers missed it.
         evidence: That evidence, as sentences.
         roles: The role of each node at the injection; empty if unknown.
         phase: What the cluster was doing at the injection; empty if unknown.

@@ -98,7 +98,7 @@ class CounterexampleOracle:
                 yield f"{text} names a line of the log that is another one: {line}"
         rules = {
             "fault": self._is_true_fault,
-            "lifted": self._is_true_lifting,
+            "healed": self._is_true_healing,
             "election": self._is_true_election,
             "deletion": self._is_true_deletion,
             "operation": self._is_true_operation,
@@ -143,7 +143,7 @@ class CounterexampleOracle:
         is_in_time = invocation["time"] <= moment["time_ns"] <= latest_ns
         return fault["proven"] and is_in_time and text in _list_fault_sentences(fault)
 
-    def _is_true_lifting(self, moment: Json) -> bool:
+    def _is_true_healing(self, moment: Json) -> bool:
         invocation, completion = self._find_fault_events(moment["fault"], "stop-")
         fault = completion["value"]
         text = moment["text"]

@@ -167,8 +167,8 @@ class FakeMachines(Cluster):
         self.states[node] = "stopped"
         return f"a test write: {kind}"
 
-    async def mend_disk(self, node: str) -> DiskRepair:
-        if not self.obeys("mend_disk"):
+    async def repair_disk(self, node: str) -> DiskRepair:
+        if not self.obeys("repair_disk"):
             raise InfrastructureError(f"{node}: its disk should be well again.")
         self.broken.pop(node, None)
         return DiskRepair("a test write: written")

@@ -10,7 +10,7 @@ from splitbrain.history.reader import read_history
 
 
 def assert_faults_are_proven(result: dict[str, Any]) -> None:
-    """Every fault was injected and lifted with evidence, and the servers felt each kind.
+    """Every fault was injected and healed with evidence, and the servers felt each kind.
 
     It is luck whether the servers run into one particular fault: a cut may separate two followers that have nothing to
     say to each other, and the time limit may end a fault as soon as it is in force.
@@ -22,10 +22,10 @@ def assert_faults_are_proven(result: dict[str, Any]) -> None:
     assert any(fault["proven"] for fault in result["faults"]), result["faults"]
     felt_kinds = {fault["kind"] for fault in result["faults"] if fault["proven"]}
     for window, fault in zip(windows, result["faults"], strict=True):
-        assert window.injected_proven and window.lifted_proven, fault
+        assert window.injected_proven and window.healed_proven, fault
         assert fault["proven"] or window.is_unmet, fault
         assert window.kind in felt_kinds or _is_cut_short(window, result), fault
 
 
 def _is_cut_short(window: FaultWindow, result: dict[str, Any]) -> bool:
-    return bool(window.lifting_ns / 1e9 >= result["plan"]["time_limit_s"])
+    return bool(window.healing_ns / 1e9 >= result["plan"]["time_limit_s"])

@@ -130,8 +130,8 @@ def fault_events() -> list[TimedEvent]:
         events += [(fault.start_ns, -2, start), (fault.start_ns + 20 * MS, -1, start.ok(value))]
         if fault.stop_ns is not None:
             stop = Op(index=0, time=fault.stop_ns - 20 * MS, process=NEMESIS, f=f"stop-{fault.kind}")
-            lifted = stop.ok({**value, "evidence": fault.evidence[1]})
-            events += [(fault.stop_ns - 20 * MS, -2, stop), (fault.stop_ns, -1, lifted)]
+            healed = stop.ok({**value, "evidence": fault.evidence[1]})
+            events += [(fault.stop_ns - 20 * MS, -2, stop), (fault.stop_ns, -1, healed)]
     return [(time_ns, rank, msgspec.structs.replace(op, time=time_ns)) for time_ns, rank, op in events]
 
 

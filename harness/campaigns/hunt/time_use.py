@@ -2,7 +2,7 @@
 
 Each second belongs to one part: a phase of the run or, in the main phase, one of the four states of its faults.
 
-    pause ──▶ injecting and lifting ──▶ under faults ──▶ injecting and lifting ──▶ waiting for service ──▶ pause
+    pause ──▶ injecting and healing ──▶ under faults ──▶ injecting and healing ──▶ waiting for service ──▶ pause
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from splitbrain.history.functions import may_write
 from splitbrain.history.op import NEMESIS, Op
 
 UNDER_FAULTS: Final = "under faults"
-CHANGING: Final = "injecting and lifting"
+CHANGING: Final = "injecting and healing"
 AWAITING_SERVICE: Final = "waiting for service"
 PAUSES: Final = "pauses"
 REST: Final = "workers and reports"

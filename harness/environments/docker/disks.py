@@ -69,7 +69,7 @@ class DockerDisks(TracedDisks):
     async def break_disk(self, node: str, kind: str) -> str:
         if kind not in LOOP_BREAKAGES or not self._volumes:
             return await super().break_disk(node, kind)
-        await self.mend_disk(node)
+        await self.repair_disk(node)
         self._broken[node] = kind
         if kind == "slow":
             return await self._slow_down(node)
@@ -83,11 +83,11 @@ class DockerDisks(TracedDisks):
             raise InfrastructureError(f"{node}: its disk should be {kind}, but {describe_probe(probe)}.")
         return f"{describe_probe(probe)}; before, {describe_probe(before)}"
 
-    async def mend_disk(self, node: str) -> DiskRepair:
+    async def repair_disk(self, node: str) -> DiskRepair:
         if self._broken.get(node) in TRACED_BREAKAGES:
-            return await super().mend_disk(node)
+            return await super().repair_disk(node)
         kind = self._broken.pop(node, None)
-        was_killed = kind is not None and await self._mend_volume(node, kind)
+        was_killed = kind is not None and await self._repair_volume(node, kind)
         probe = await self._probe(node)
         if probe["answer"] != "written":
             raise InfrastructureError(f"{node}: its disk should be well again, but {describe_probe(probe)}.")
@@ -116,7 +116,7 @@ class DockerDisks(TracedDisks):
     async def _run_blocking(self, function: Callable[[], Result]) -> Result:
         return await self._threads.run(function)
 
-    async def _mend_volume(self, node: str, kind: str) -> bool:
+    async def _repair_volume(self, node: str, kind: str) -> bool:
         """Returns whether the server had to be killed."""
         volume = self._get_volume(node)
         if kind == "full":

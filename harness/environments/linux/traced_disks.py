@@ -52,7 +52,7 @@ class TracedDisks(ABC):
 
     async def hold_at_sync(self, node: str) -> None:
         if node in self._broken:  # else a test write would sync what is about to be lost
-            await self.mend_disk(node)
+            await self.repair_disk(node)
         if await self._servers[node].state() in ("paused", "stopped"):
             return
         with suppress(InfrastructureError):  # without strace, the power fails at a moment of chance
@@ -76,11 +76,11 @@ class TracedDisks(ABC):
         if kind not in self.breakages():
             raise InfrastructureError(f"{node}: its disk cannot be made {kind} here.")
         if node in self._broken:
-            await self.mend_disk(node)
+            await self.repair_disk(node)
         self._broken[node] = kind
         return await self._trace(node, kind)
 
-    async def mend_disk(self, node: str) -> DiskRepair:
+    async def repair_disk(self, node: str) -> DiskRepair:
         self._broken.pop(node, None)
         return DiskRepair(f"{await self._run_sync_faults(node, 'off')} calls of the server were changed")
 
@@ -111,7 +111,7 @@ class TracedDisks(ABC):
         """Kill the server, and return its disk."""
         volume = self._get_volume(node)
         if node in self._broken:
-            await self.mend_disk(node)
+            await self.repair_disk(node)
         await self._servers[node].power_off()
         return volume
 

@@ -257,7 +257,7 @@ class Volume:
                 raise
 
     def throttle(self, server: ContainerOnHost, bytes_per_s: int) -> None:
-        """Limit the write bandwidth of the server's container; 0 lifts the limit."""
+        """Limit the write bandwidth of the server's container; 0 heals the limit."""
         device = (Path("/sys/block") / self.device() / "dev").read_text().strip()
         if has_cgroup_v2():
             limit = server.cgroup("io") / "io.max"

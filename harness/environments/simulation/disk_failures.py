@@ -1,6 +1,6 @@
 """Failures of a running disk, and the disk as a server process sees it.
 
-The nemesis injects and lifts some failures (`BreaksDisks`): a full, read-only, slow, hung or failing
+The nemesis injects and heals some failures (`BreaksDisks`): a full, read-only, slow, hung or failing
 disk, one that ignores syncs, or one that fails a single call. Others occur at random, at the rates that the world sets:
 an ignored sync, a flipped bit in a read, or a transient error.
 

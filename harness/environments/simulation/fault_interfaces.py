@@ -158,10 +158,10 @@ class SimDisks:
         host.loop.note("disk", node, f"breaks: {kind}")
         return self._describe_test_write(host)
 
-    async def mend_disk(self, node: str) -> DiskRepair:
+    async def repair_disk(self, node: str) -> DiskRepair:
         host = self._nodes[node]
         host.repair_disk()
-        host.loop.note("disk", node, "mended")
+        host.loop.note("disk", node, "repaired")
         return DiskRepair(self._describe_test_write(host))
 
     async def corrupt(self, node: str, path: str, kind: str, amount: int, seed: int) -> str:

@@ -3,7 +3,7 @@
     plain      everything arrives after its delay; this is the fast path
     cut        messages are dropped silently
     reset      messages are answered with a reset
-    clogged    messages are held, and arrive in a burst when the clog is lifted
+    clogged    messages are held, and arrive in a burst when the clog is healed
     shaped     extra delay, limited bandwidth or loss
 
 TCP hides loss and corruption: the segment is retransmitted after 0.2 s, 0.4 s, ..., and later segments wait for it.
@@ -112,7 +112,7 @@ class Link:
 
         Args:
             now_ns: The virtual time of sending.
-            launch: Called with the arrival time in nanoseconds, either now or when a clog is lifted.
+            launch: Called with the arrival time in nanoseconds, either now or when a clog is healed.
         """
         if self.clogged:
             self._held.append(lambda: launch(0))  # 0: as soon as possible, but in order

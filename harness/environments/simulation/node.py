@@ -364,7 +364,7 @@ class SimNode:
     # ── limits and repairs ───────────────────────────────────────────────────────────────────────────────────────────
 
     def limit_cpu(self, share: float) -> None:
-        """Limit the server to a fraction of the time; 0 or 1 lifts the limit."""
+        """Limit the server to a fraction of the time; 0 or 1 heals the limit."""
         self.cpu_share = share if 0 < share < 1 else 0.0
         self._cpu_limit_number += 1
         self._throttle(self._cpu_limit_number)

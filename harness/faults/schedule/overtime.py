@@ -33,7 +33,7 @@ class WithOvertime(msgspec.Struct, frozen=True):
 
     Attributes:
         limited: The generator of client operations and faults, with its time limit.
-        missing: Kinds that were neither started within the time limit nor lifted in overtime.
+        missing: Kinds that were neither started within the time limit nor healed in overtime.
         awaits_injection: Whether an injection that is under way is a reason for overtime.
         is_injecting: Whether there is such an injection.
         awaits_upgrade: Whether a rolling upgrade is still under way.
@@ -61,7 +61,7 @@ class WithOvertime(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, limited=restarted, is_overtime=True).op(ctx)
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        """Remove a kind from `missing` when it starts in regular time, or is lifted in overtime."""
+        """Remove a kind from `missing` when it starts in regular time, or is healed in overtime."""
         if self.awaits_upgrade and event.f == UPGRADE_OVER:
             return msgspec.structs.replace(self, awaits_upgrade=False)
         missing = self.missing
@@ -79,11 +79,11 @@ class WithOvertime(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, limited=limited, missing=missing, is_injecting=is_injecting)
 
 
-class LiftAtOnce(msgspec.Struct, frozen=True):
-    """Follows the main generator, and lifts the active faults while clients still wait for their answers.
+class HealAtOnce(msgspec.Struct, frozen=True):
+    """Follows the main generator, and heals the active faults while clients still wait for their answers.
 
     Attributes:
-        list_ops: Returns the operations that lift them.
+        list_ops: Returns the operations that heal them.
     """
 
     list_ops: Callable[[], Sequence[Op]]

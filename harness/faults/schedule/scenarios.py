@@ -105,7 +105,7 @@ class FaultMaker:
         """Make the first follower lead. `wait` is the range of election times that it gets to catch up before."""
         # The other follower misses the last writes, so it cannot win the election.
         duration_s = self.elections(0.5, 0.7)
-        rival = self.fault("partition", "follower-2", duration_s, cue="lifted", at_s=self.elections(*wait))
+        rival = self.fault("partition", "follower-2", duration_s, cue="healed", at_s=self.elections(*wait))
         return [rival, self.replace_leader("kill", at_s=self.elections(0.3, 0.4))]
 
 
@@ -221,8 +221,8 @@ def _partition_successors(draw: FaultMaker) -> list[PlannedFault]:
     The logs diverge, and entries of old generations are committed or overwritten (figure 8 of the Raft paper).
     """
     first = draw.fault("partition", "leader", draw.elections(0.02, 0.5), until="elected")
-    second = draw.fault("partition", "leader", draw.elections(0.02, 0.5), until="elected", cue="lifted")
-    return [first, second, draw.replace_leader("partition", cue="lifted")]
+    second = draw.fault("partition", "leader", draw.elections(0.02, 0.5), until="elected", cue="healed")
+    return [first, second, draw.replace_leader("partition", cue="healed")]
 
 
 @_scenario("pause-leader", "pause", weight=0.6, nodes_min=1)
@@ -244,7 +244,7 @@ def _wake_in_partition(draw: FaultMaker) -> list[PlannedFault]:
 
 def _crash_all_after_cut(draw: FaultMaker, kind: str) -> list[PlannedFault]:
     cut = draw.replace_leader("partition")
-    crash = draw.fault(kind, "all", draw.elections(0.05, 0.3), cue="lifted", at_s=draw.elections(0.05, 1.5))
+    crash = draw.fault(kind, "all", draw.elections(0.05, 0.3), cue="healed", at_s=draw.elections(0.05, 1.5))
     return [cut, crash]
 
 
@@ -306,8 +306,8 @@ def _kill_all(draw: FaultMaker) -> list[PlannedFault]:
 def _kill_successors(draw: FaultMaker) -> list[PlannedFault]:
     """Kill the leader, then each successor as soon as it is elected."""
     first = draw.fault("kill", "leader", duration_s=0.0, until="elected")
-    second = draw.fault("kill", "leader", duration_s=0.0, until="elected", cue="lifted")
-    return [first, second, draw.replace_leader("kill", cue="lifted")]
+    second = draw.fault("kill", "leader", duration_s=0.0, until="elected", cue="healed")
+    return [first, second, draw.replace_leader("kill", cue="healed")]
 
 
 @_scenario("power-all-after-partition", "partition power", weight=0.6, needs_disk=True)
@@ -335,7 +335,7 @@ def _lost_replies(draw: FaultMaker) -> list[PlannedFault]:
     brief = draw.fault("partition", "leader", draw.elections(0.3, 0.8), shape="mute")
     duration_s = draw.elections(0.3, 1.0)
     at_s = draw.elections(0.3, 0.8)
-    lasting = draw.fault("partition", "leader", duration_s, until="served", cue="lifted", at_s=at_s, shape="mute")
+    lasting = draw.fault("partition", "leader", duration_s, until="served", cue="healed", at_s=at_s, shape="mute")
     return [brief, lasting]
 
 
@@ -355,7 +355,7 @@ def _bridge(draw: FaultMaker) -> list[PlannedFault]:
 def _partition_follower(draw: FaultMaker) -> list[PlannedFault]:
     """Cut a follower off, and the leader as soon as the follower is back. The follower must not serve or win."""
     behind = draw.fault("partition", VOTER, draw.elections(1.0, 3.0))
-    return [behind, draw.replace_leader("partition", cue="lifted")]
+    return [behind, draw.replace_leader("partition", cue="healed")]
 
 
 @_scenario("splits", "partition", weight=MINOR)
@@ -366,7 +366,7 @@ def _splits(draw: FaultMaker) -> list[PlannedFault]:
     for _ in range(3):
         duration_s = draw.elections(0.5, 4.0)
         shape = draw.random.choice(shapes)
-        splits.append(draw.fault("partition", "random", duration_s, cue="lifted", shape=shape))
+        splits.append(draw.fault("partition", "random", duration_s, cue="healed", shape=shape))
     return splits
 
 
@@ -410,9 +410,9 @@ def _stale_after_restart(draw: FaultMaker) -> list[PlannedFault]:
     """
     election = draw.fault("pause", "leader", draw.elections(0.1, 0.3), until="served")
     caught_up_s = draw.elections(0.5, 1.0)
-    behind = draw.fault("partition", VOTER, draw.elections(0.02, 0.3), until="last", cue="lifted", at_s=caught_up_s)
+    behind = draw.fault("partition", VOTER, draw.elections(0.02, 0.3), until="last", cue="healed", at_s=caught_up_s)
     restart = draw.fault("kill", "all", draw.elections(0.05, 0.3), at_s=draw.elections(0.2, 0.5))
-    return [election, behind, restart, draw.replace_leader("pause", cue="lifted", at_s=draw.elections(2.5, 3.5))]
+    return [election, behind, restart, draw.replace_leader("pause", cue="healed", at_s=draw.elections(2.5, 3.5))]
 
 
 # ── nodes lag, catch up and recover ──────────────────────────────────────────────────────────────────────────────────
@@ -443,7 +443,7 @@ def _kill_in_catch_up(draw: FaultMaker) -> list[PlannedFault]:
     """Cut a follower off until it needs a snapshot. While it catches up, kill it, or the leader that sends."""
     behind = draw.lag("partition")
     target = draw.random.choice((THERE, "leader"))
-    return [behind, draw.fault("kill", target, draw.elections(0.05, 0.5), cue="lifted", at_s=draw.elections(0.02, 1.0))]
+    return [behind, draw.fault("kill", target, draw.elections(0.05, 0.5), cue="healed", at_s=draw.elections(0.02, 1.0))]
 
 
 @_hunted_scenario("uneven-lag", "partition pause kill")
@@ -459,7 +459,7 @@ def _kill_in_recovery(draw: FaultMaker) -> list[PlannedFault]:
     """Kill a node, and twice more while it starts."""
     faults = [draw.fault("kill", "one", draw.elections(0.05, 0.3))]
     for _ in range(2):
-        faults.append(draw.fault("kill", THERE, duration_s=0.0, cue="lifted", at_s=draw.elections(0.02, 1.0)))
+        faults.append(draw.fault("kill", THERE, duration_s=0.0, cue="healed", at_s=draw.elections(0.02, 1.0)))
     return faults
 
 
@@ -474,7 +474,7 @@ def _kill_in_membership_change(draw: FaultMaker) -> list[PlannedFault]:
 def _kill_after_failed_write(draw: FaultMaker) -> list[PlannedFault]:
     """Fail one write on every node, and kill all soon. A server that ignored the error had that data only in memory."""
     failure = draw.fault("disk-failed-write", "all", draw.elections(0.1, 0.3))
-    return [failure, draw.fault("kill", "all", draw.elections(0.05, 0.3), cue="lifted")]
+    return [failure, draw.fault("kill", "all", draw.elections(0.05, 0.3), cue="healed")]
 
 
 # ── an application loses the services behind it ──────────────────────────────────────────────────────────────────────
@@ -486,7 +486,7 @@ def _hit_services(draw: FaultMaker, kind: str, shape: str = "auto") -> list[Plan
     for target in ("leader", "leader", "one"):
         duration_s = round(draw_log_uniform(draw.random, OUTAGE_S), 6)
         pause_s = round(draw.random.uniform(*RECONNECT_S), 6)
-        faults.append(draw.fault(kind, target, duration_s, cue="lifted", at_s=pause_s, shape=shape))
+        faults.append(draw.fault(kind, target, duration_s, cue="healed", at_s=pause_s, shape=shape))
     return faults
 
 

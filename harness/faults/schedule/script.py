@@ -34,7 +34,7 @@ from msgspec.structs import replace
 from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.generator.timing import SECOND_NS
 from splitbrain.harness.faults.schedule.pacing import HIDDEN_ELECTION_SHARE, Pace, to_ns
-from splitbrain.history.faults import NOTHING_TO_LIFT
+from splitbrain.history.faults import NOTHING_TO_HEAL
 from splitbrain.history.functions import may_write
 from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.interfaces.lifecycle import Lifecycle
@@ -43,7 +43,7 @@ from splitbrain.plan.script import PlannedFault
 AWAITING_EVENT: Final = Pending(2**62)
 """Waits for an event that may never come; the phase's time limit ends the wait."""
 RETRY_NS: Final = SECOND_NS // 2
-"""Delay before retrying a fault that could not be injected or lifted."""
+"""Delay before retrying a fault that could not be injected or healed."""
 TRIGGERED: Final = "trigger"
 """The `f` of the event that announces a trigger. Its value holds the fault's index in the list."""
 WITHDRAWN: Final = "trigger-withdrawn"
@@ -63,7 +63,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
         not_before_ns: Its next start or stop is not tried before this time.
         tried_ns: The first attempt to start it.
         refusals: How often its start was refused.
-        began_ns, ended_ns: When it took effect, and when it was lifted. Both are set when it is given up.
+        began_ns, ended_ns: When it took effect, and when it was healed. Both are set when it is given up.
         node: The first node that it hit.
         leader: Who led when it took effect. Of several leaders, the one that it hit; None if it hit not just one.
         elected_ns, served_ns: When another leader was seen, and when a write was acknowledged after that.
@@ -268,7 +268,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
                 return previous.ended_ns
             start_ns = previous.served_ns + delay_ns
             if fault.until and start_ns + self.pace.spare_ns > self.end_ns:
-                # The final heal would lift it before the election, and a store without a disk need not survive that.
+                # The final heal would heal it before the election, and a store without a disk need not survive that.
                 return None
             return start_ns
         if fault.cue == "lagged":
@@ -299,7 +299,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         return start_ns
 
     def _find_stop_ns(self, index: int) -> int | None:
-        """Return when an active fault is lifted; None if it waits for another fault, or for the final heal."""
+        """Return when an active fault is healed; None if it waits for another fault, or for the final heal."""
         duration_s = self.faults[index].duration_s
         until_ns = self._find_until_ns(index)
         if duration_s is None or until_ns is None:
@@ -382,7 +382,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         """Return a fault's state after the nemesis has answered its start or stop."""
         state = self.states[index]
         now_ns = completion.time or 0
-        if completion.type == "fail" and completion.error != NOTHING_TO_LIFT:
+        if completion.type == "fail" and completion.error != NOTHING_TO_HEAL:
             retry_ns = now_ns + RETRY_NS
             if state.stage == "stopping":
                 return replace(state, stage="in force", not_before_ns=retry_ns)
@@ -446,10 +446,10 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             recovered_ns=None,
         )
 
-    def _keep_pause(self, lifted_index: int, lifted_ns: int) -> FaultScript:
-        """Delay the fault that follows the one just lifted, so that it gets its planned pause."""
-        lifted = self.faults[lifted_index]
-        successors = self._find_waiting_after(lifted_index)
+    def _keep_pause(self, healed_index: int, healed_ns: int) -> FaultScript:
+        """Delay the fault that follows the one just healed, so that it gets its planned pause."""
+        healed = self.faults[healed_index]
+        successors = self._find_waiting_after(healed_index)
         if not successors:
             return self
         first = successors[0]
@@ -458,8 +458,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if not all(self._was_injected(kind) for kind in remaining_kinds):
             return self
 
-        pause_s = self.faults[first].at_s - lifted.at_s - (lifted.duration_s or 0.0)
-        earliest_ns = max(lifted_ns + to_ns(pause_s), self.states[first].not_before_ns)
+        pause_s = self.faults[first].at_s - healed.at_s - (healed.duration_s or 0.0)
+        earliest_ns = max(healed_ns + to_ns(pause_s), self.states[first].not_before_ns)
         # Delay the later faults too where necessary, so that none overtakes the first.
         states = dict(self.states)
         for index in successors:

@@ -148,7 +148,7 @@ class NemesisInvoker:
         self.invoke = nemesis.invoke
 
     async def close(self) -> None:
-        """Do nothing: the controller lifts any remaining faults."""
+        """Do nothing: the controller heals any remaining faults."""
 
 
 def _check_completion(op: Op, completion: Op) -> Op:

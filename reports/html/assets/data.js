@@ -261,7 +261,7 @@ function visitRows(model, from, to, visit) {
   for (let row = first; row < after; row++) visit(row);
 }
 
-/** Whether a fault is active at some time between two moments. One that was never lifted has no `stop`. */
+/** Whether a fault is active at some time between two moments. One that was never healed has no `stop`. */
 const isActiveBetween = (fault, from, to) => fault.start <= to && (fault.stop ?? Infinity) >= from;
 
 /** The fault types in the run, each once. */

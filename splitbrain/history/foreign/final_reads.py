@@ -5,7 +5,7 @@ Jepsen's text files leave out `:final?`, and some workloads never set it. A test
     add, read, add, read …      all clients sleep, mostly for 10 s      each client reads once
 
 A run that was cut off has no such end. It gets no final reads, so that a read that merely lags is never blamed. Nor
-does one whose last fault was not lifted before the sleep.
+does one whose last fault was not healed before the sleep.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@
     bump-clock or strobe-clock, reset-clock                     start-clock-skew, stop-clock-skew
     start, stop                                                 whichever fault the answer to the start shows
 
-One stop lifts all faults of its kind. No fault is proven, since Jepsen does not probe. Other actions stay as they are.
+One stop heals all faults of its kind. No fault is proven, since Jepsen does not probe. Other actions stay as they are.
 
 Sources: jepsen.nemesis, jepsen.nemesis.combined and jepsen.nemesis.time.
 """

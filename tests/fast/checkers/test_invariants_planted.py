@@ -254,7 +254,7 @@ def test_each_promise_has_its_guarantee_and_a_sentence_with_both_figures():
     slow = Availability(recovery_s_max=0.5).check(OUTAGE, Budget(10)).anomalies[0]
     assert slow.guarantee == "timely-recovery"
     assert slow.sentence == (
-        "After kill-1 was lifted, the first operation was served only 0.75 s later; at most 0.5 s were promised."
+        "After kill-1 was healed, the first operation was served only 0.75 s later; at most 0.5 s were promised."
     )
     outage = Availability(unavailable_s_max=2.9).check(OUTAGE, Budget(10)).anomalies[0]
     assert outage.name == "long-outage"
@@ -306,7 +306,7 @@ def test_a_system_that_was_not_ready_in_time_recovered_too_slowly_even_with_few_
 
 
 def test_a_recovery_is_not_judged_while_another_fault_is_in_force():
-    """The second fault is lifted at 6.0 s, and only then can the system recover."""
+    """The second fault is healed at 6.0 s, and only then can the system recover."""
     rows = [
         (0.0, 0, "invoke", "read", None),
         (1.0, NEMESIS, "ok", "start-kill", {"fault": "kill-1", "kind": "kill"}),
@@ -320,7 +320,7 @@ def test_a_recovery_is_not_judged_while_another_fault_is_in_force():
     both = timed_history(*rows)
     assert measure_each_fault(both, "recovery_s") == [4.0, 1.0]
     [slow] = Availability(recovery_s_max=0.9).check(both, Budget(10)).anomalies
-    assert "After pause-2 was lifted" in slow.sentence
+    assert "After pause-2 was healed" in slow.sentence
     assert Availability(recovery_s_max=1.0).check(both, Budget(10)).answer == "valid"
     soon = timed_history(*rows[:5], (6.5, NEMESIS, "ok", "start-kill", {"fault": "kill-3", "kind": "kill"}), *rows[5:])
     assert Availability(recovery_s_max=0.9).check(soon, Budget(10)).answer == "valid"

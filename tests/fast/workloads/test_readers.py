@@ -55,7 +55,7 @@ def test_readers_mostly_ask_for_the_latest_write_and_keep_to_the_rate():
     assert 170 < sum(op.type == "invoke" for op in events) < 230
 
 
-def test_every_node_is_asked_for_the_last_writes_before_a_fault_as_soon_as_it_is_lifted():
+def test_every_node_is_asked_for_the_last_writes_before_a_fault_as_soon_as_it_is_healed():
     events = run()
     last = list_write_once_keys(events, START_NS)[-readers.LAST_WRITES :]
     during = set(list_write_once_keys(events, STOP_NS)) - set(list_write_once_keys(events, START_NS))

@@ -1,4 +1,4 @@
-"""Injects and lifts faults by the names of their kinds, without a plan that lists them."""
+"""Injects and heals faults by the names of their kinds, without a plan that lists them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from splitbrain.plan.script import PlannedFault
 
 
 class SingleFaults(FaultNemesis):
-    """Each "start-kill" injects a new fault, and each "stop-kill" lifts the latest active one."""
+    """Each "start-kill" injects a new fault, and each "stop-kill" heals the latest active one."""
 
     def __init__(self, plan: Plan, cluster: Any, leader: Callable[[], Awaitable[str | None]] | None = None) -> None:
         async def cluster_status() -> ClusterStatus:

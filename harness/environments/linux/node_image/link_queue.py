@@ -13,7 +13,7 @@ the packet counts since the previous configuration.
 - loss, corrupt: probability that a packet is dropped, or has one payload bit flipped.
 - duplicate: probability that a copy is sent over loopback, with the peer's address as its source.
 - rate_kbit: a bandwidth limit before the delay. Packets that would wait longer than BACKLOG_MAX_S are dropped.
-- hold: packets are held until this is lifted, and then released in order.
+- hold: packets are held until this is healed, and then released in order.
 
 Limits: IPv4 only. Peers are identified by source address. Packets beyond HELD_MAX waiting ones are dropped. Lost,
 corrupted and held packets are never duplicated.

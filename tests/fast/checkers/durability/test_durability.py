@@ -202,7 +202,7 @@ def test_reads_while_writes_go_on_are_not_final():
     assert find_lost_writes(script) == []
 
 
-def test_reads_before_the_last_fault_was_lifted_are_not_final():
+def test_reads_before_the_last_fault_was_healed_are_not_final():
     script = Script()
     script.fault("start")
     script.write(1, 12)
@@ -214,12 +214,12 @@ def test_reads_before_the_last_fault_was_lifted_are_not_final():
     assert verdict.reason == "1 of 1 keys were never read after the last write and the last fault."
 
 
-def test_a_fault_that_was_never_lifted_leaves_no_final_read():
+def test_a_fault_that_was_never_healed_leaves_no_final_read():
     script = Script()
     script.write(4, 17)
     script.fault("start")
     script.read(1, None)
-    assert judge(script).reason == "the fault partition-1 was never lifted, so no read is final."
+    assert judge(script).reason == "the fault partition-1 was never healed, so no read is final."
 
 
 def test_the_tail_of_a_run_that_was_cut_off_is_not_final():

@@ -273,7 +273,7 @@ def test_only_the_entry_whose_undo_failed_stays_and_is_reported(undone: list[str
 def test_credentials_are_used_by_the_run_but_not_stored(undone: list[str], ledgers: Path) -> None:
     command = "heal --password hunter22"
     with Ledger("r1") as entries:
-        entries.add(LedgerEntry("fault", "mark", remedy=command, commands={"lift": command}))
+        entries.add(LedgerEntry("fault", "mark", remedy=command, commands={"heal": command}))
         [file] = ledgers.iterdir()
         stored = file.read_bytes()
     assert b"hunter22" not in stored

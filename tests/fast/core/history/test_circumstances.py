@@ -37,7 +37,7 @@ def test_a_replaced_leader_is_an_old_leader_whether_it_knows_it_or_not() -> None
 
 
 @pytest.mark.parametrize(
-    ("cluster_status", "lifted_s_ago", "phase"),
+    ("cluster_status", "healed_s_ago", "phase"),
     [
         (ClusterStatus(None, catching_up=frozenset({"n2"})), 0.1, "electing"),
         (ClusterStatus("n1", catching_up=frozenset({"n2"})), 0.1, "catching up"),
@@ -46,8 +46,8 @@ def test_a_replaced_leader_is_an_old_leader_whether_it_knows_it_or_not() -> None
         (ClusterStatus("n1"), None, "steady"),
     ],
 )
-def test_the_first_matching_phase_wins(cluster_status: ClusterStatus, lifted_s_ago: float | None, phase: str) -> None:
-    assert cluster_status.phase(lifted_s_ago) == phase
+def test_the_first_matching_phase_wins(cluster_status: ClusterStatus, healed_s_ago: float | None, phase: str) -> None:
+    assert cluster_status.phase(healed_s_ago) == phase
 
 
 def test_a_fault_counts_once_for_each_role_and_only_with_proof() -> None:

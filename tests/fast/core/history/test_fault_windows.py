@@ -25,7 +25,7 @@ START_AND_STOP = (
 )
 
 
-def test_a_window_runs_from_invoked_injection_to_completed_lifting():
+def test_a_window_runs_from_invoked_injection_to_completed_healing():
     (window,) = fault_windows(events(*START_AND_STOP))
     assert window.id == "partition-1"
     assert window.kind == "partition"
@@ -35,15 +35,15 @@ def test_a_window_runs_from_invoked_injection_to_completed_lifting():
     assert window.stop_index == 3
     assert window.start_ns == 0
     assert window.stop_ns == 3000
-    assert (window.injected_proven, window.lifted_proven) == (True, True)
+    assert (window.injected_proven, window.healed_proven) == (True, True)
     assert window.evidence == ("seen", "passes")
 
 
-def test_a_fault_that_was_never_lifted_stays_open():
+def test_a_fault_that_was_never_healed_stays_open():
     (window,) = fault_windows(events(*START_AND_STOP[:3]))
     assert window.stop_ns is None
     assert window.stop_index is None
-    assert window.lifted_proven is False
+    assert window.healed_proven is False
     assert window.overlaps(100, 200)
     assert not window.overlaps(-5, -1)
 
@@ -63,24 +63,24 @@ def test_an_injection_that_did_not_happen_is_no_fault():
         assert fault_windows(events(START_AND_STOP[0], ("start-partition", "info", None, error))) == []
 
 
-def test_a_lifting_that_found_nothing_to_lift_closes_the_window_without_proof():
+def test_a_healing_that_found_nothing_to_heal_closes_the_window_without_proof():
     (window,) = fault_windows(
         events(
             START_AND_STOP[0],
             ("start-partition", "info", None, "crashed"),
             START_AND_STOP[2],
-            ("stop-partition", "info", None, "nothing-to-lift"),
+            ("stop-partition", "info", None, "nothing-to-heal"),
         )
     )
-    assert (window.stop_index, window.lifted_proven) == (3, False)
+    assert (window.stop_index, window.healed_proven) == (3, False)
 
 
-def test_an_indeterminate_lifting_leaves_the_window_open_for_the_next_attempt():
+def test_an_indeterminate_healing_leaves_the_window_open_for_the_next_attempt():
     indeterminate = ("stop-partition", "info", None, "timeout")
     (window,) = fault_windows(events(*START_AND_STOP[:3], indeterminate))
     assert window.stop_index is None
     (window,) = fault_windows(events(*START_AND_STOP[:3], indeterminate, *START_AND_STOP[2:]))
-    assert (window.stop_index, window.lifted_proven) == (5, True)
+    assert (window.stop_index, window.healed_proven) == (5, True)
 
 
 def test_faults_of_two_kinds_may_overlap():
@@ -101,7 +101,7 @@ def test_faults_of_two_kinds_may_overlap():
     ]
 
 
-def test_a_lifting_without_a_fault_is_ignored():
+def test_a_healing_without_a_fault_is_ignored():
     assert fault_windows(events(*START_AND_STOP[2:])) == []
 
 
@@ -109,8 +109,8 @@ def test_client_events_are_no_faults():
     assert fault_windows([Op(index=0, time=0, process=3, type="invoke", f="start-up")]) == []
 
 
-def test_a_lifting_that_did_not_happen_leaves_the_fault_in_force():
+def test_a_healing_that_did_not_happen_leaves_the_fault_in_force():
     early = (("stop-partition", "invoke"), ("stop-partition", "fail", None, "not-now: no power"))
     (window,) = fault_windows(events(*START_AND_STOP[:2], *early, *START_AND_STOP[2:]))
-    assert (window.stop_index, window.lifted_proven) == (5, True)
+    assert (window.stop_index, window.healed_proven) == (5, True)
     assert window.evidence == ("seen", "passes")

@@ -17,12 +17,12 @@ from splitbrain.plan import Plan
 from splitbrain.plan.plan import OwnFault
 
 
-def fault(kind: str, number: int, between: list[Op], **lifted: Any) -> list[Op]:
-    """A proven fault of n1, with events between its injection and its lifting."""
+def fault(kind: str, number: int, between: list[Op], **healed: Any) -> list[Op]:
+    """A proven fault of n1, with events between its injection and its healing."""
     value = {"fault": f"{kind}-{number}", "kind": kind, "nodes": ["n1"], "proven": True, "evidence": "seen"}
     start = Op(process=NEMESIS, f=f"start-{kind}")
     stop = Op(process=NEMESIS, f=f"stop-{kind}")
-    return [start, start.ok(value), *between, stop, stop.ok({**value, **lifted})]
+    return [start, start.ok(value), *between, stop, stop.ok({**value, **healed})]
 
 
 def operation(type_: str = "ok", node: str = "n1") -> list[Op]:
@@ -65,7 +65,7 @@ def test_failed_operations_and_answers_of_other_nodes_refute_nothing() -> None:
     assert list_reasons(*fault("pause", 1, operation(node="n2") + operation("fail") + operation("info"))) == []
 
 
-def test_an_operation_that_began_before_the_injection_or_ended_after_the_lifting_refutes_nothing() -> None:
+def test_an_operation_that_began_before_the_injection_or_ended_after_the_healing_refutes_nothing() -> None:
     invocation, completion = operation()
     start, started, stop, stopped = fault("pause", 1, [])
     assert list_reasons(invocation, start, started, completion, stop, stopped) == []
@@ -92,12 +92,12 @@ def test_a_stop_that_a_crash_point_cut_short_is_not_refuted() -> None:
     assert list_reasons(invocation, replace(completion, value=completion.value | {"cut_short": True}), *rest) == []
 
 
-def test_a_crash_during_a_stop_ends_when_the_stop_is_lifted() -> None:
+def test_a_crash_during_a_stop_ends_when_the_stop_is_healed() -> None:
     stop, stopped, start, started = fault("stop", 1, [])
-    kill, killed, lift, lifted = fault("kill", 2, [])
+    kill, killed, heal, healed = fault("kill", 2, [])
     cut_short = replace(stopped, value=stopped.value | {"cut_short": True})
-    assert list_reasons(stop, cut_short, kill, killed, start, *operation(), started, lift, lifted) == []
-    assert list_reasons(stop, cut_short, kill, killed, *operation(), start, started, lift, lifted) != []
+    assert list_reasons(stop, cut_short, kill, killed, start, *operation(), started, heal, healed) == []
+    assert list_reasons(stop, cut_short, kill, killed, *operation(), start, started, heal, healed) != []
 
 
 def test_a_fault_of_which_nothing_is_known_does_not_excuse_those_that_missed() -> None:
@@ -117,7 +117,7 @@ def test_short_cuts_that_nothing_met_are_no_test_if_there_was_no_other_fault() -
 
 
 def test_the_advice_for_a_refuted_fault_of_the_plan_is_about_its_commands() -> None:
-    plan = Plan(nemesis=("nap",), own_faults={"nap": OwnFault(inject="true", lift="true", effect="pauses")})
+    plan = Plan(nemesis=("nap",), own_faults={"nap": OwnFault(inject="true", heal="true", effect="pauses")})
     declare_own_faults(plan)
     claims = weigh_claims(RecordedRun(make_history(*fault("nap", 1, operation())), plan, None))
     [advice] = [gap.advice for claim in claims for gap in claim.gaps if "did not stop" in gap.detail]

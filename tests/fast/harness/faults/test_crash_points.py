@@ -296,7 +296,7 @@ def test_a_simulated_crash_waits_for_the_phase_that_another_fault_causes(writes,
     finished = execute_in_scratch(resolve(fields | {"faults": [cause, *crashes]}))
     away, crash = fault_windows(finished.history.events)
     assert crash.nodes == away.nodes
-    assert crash.start_ns >= away.lifting_ns
+    assert crash.start_ns >= away.healing_ns
     assert crash.crash_point == Trigger("sync", phase=phase).describe()
     assert finished.crashed_in == {"serving", phase}
     assert finished.result.outcome == "valid"

@@ -16,7 +16,7 @@ from splitbrain.harness.faults.disk import nodes_to_damage
 from splitbrain.harness.faults.fault import Evidence, FaultKind, NotNow, cancel_repeating_faults
 from splitbrain.harness.faults.links import is_calm, links_of, matches_shape
 from splitbrain.harness.faults.membership import Membership
-from splitbrain.harness.faults.nemesis import lifting_order
+from splitbrain.harness.faults.nemesis import healing_order
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.targets import ClusterView, resolve
 from splitbrain.harness.runs.default_faults import CLIENT_KINDS
@@ -75,7 +75,7 @@ def run_faults(
             await asyncio.sleep(wait_s)
         return completions
 
-    return run_virtual(main()), [op.f for op in nemesis.lifting_ops()]
+    return run_virtual(main()), [op.f for op in nemesis.healing_ops()]
 
 
 # If all nodes are on one side, they are cut off from nobody.
@@ -89,13 +89,13 @@ ALL_KINDS = [
 
 
 @pytest.mark.parametrize(("kind", "target"), ALL_KINDS)
-def test_a_fault_is_proven_when_it_holds_and_when_it_is_lifted(kind: str, target: str) -> None:
+def test_a_fault_is_proven_when_it_holds_and_when_it_is_healed(kind: str, target: str) -> None:
     harmed = nodes_to_damage(NODES, 0)[0] if kind == "corrupt" else target
-    (start, stop), to_lift = run_faults(FakeMachines(), f"start-{kind}", f"stop-{kind}", target=harmed)
+    (start, stop), to_heal = run_faults(FakeMachines(), f"start-{kind}", f"stop-{kind}", target=harmed)
     assert start.type == stop.type == "ok"
     assert (start.value["proven"], stop.value["proven"]) == (True, True), (start.value, stop.value)
     assert start.value["fault"] == stop.value["fault"] == f"{kind}-1"
-    assert to_lift == []
+    assert to_heal == []
 
 
 # The method of `FakeMachines` that each fault relies on.
@@ -130,10 +130,10 @@ METHOD_OF_FAULT = {
 
 @pytest.mark.parametrize("kind", METHOD_OF_FAULT)
 def test_a_fault_that_silently_does_nothing_is_not_proven(kind: str) -> None:
-    (start,), to_lift = run_faults(FakeMachines(METHOD_OF_FAULT[kind]), f"start-{kind}")
+    (start,), to_heal = run_faults(FakeMachines(METHOD_OF_FAULT[kind]), f"start-{kind}")
     assert start.type == "ok"
     assert start.value["proven"] is False
-    assert to_lift == [f"stop-{kind}"]
+    assert to_heal == [f"stop-{kind}"]
 
 
 @pytest.mark.parametrize(("kind", "limit"), [("cpu", "cpu_share"), ("memory", "memory_mib")])
@@ -145,33 +145,33 @@ def test_the_evidence_names_a_limit_that_is_still_in_force(kind: str, limit: str
     assert stop.value["evidence"].endswith("; the limit is still in force on n2")
 
 
-def test_a_fault_that_could_not_be_lifted_stays_active() -> None:
-    machines = FakeMachines("mend_disk")
-    (_, stop), to_lift = run_faults(machines, "start-disk-hung", "stop-disk-hung")
-    assert (stop.type, stop.error) == ("info", "not-lifted: n2: its disk should be well again.")
-    assert to_lift == ["stop-disk-hung"]
+def test_a_fault_that_could_not_be_healed_stays_active() -> None:
+    machines = FakeMachines("repair_disk")
+    (_, stop), to_heal = run_faults(machines, "start-disk-hung", "stop-disk-hung")
+    assert (stop.type, stop.error) == ("info", "not-healed: n2: its disk should be well again.")
+    assert to_heal == ["stop-disk-hung"]
 
 
-def test_no_fault_is_injected_or_lifted_while_a_node_is_frozen() -> None:
+def test_no_fault_is_injected_or_healed_while_a_node_is_frozen() -> None:
     machines = FakeMachines()
-    (_, _, cut, lift, thaw, late), to_lift = run_faults(
+    (_, _, cut, heal, thaw, late), to_heal = run_faults(
         machines, "start-latency", "start-freeze", "start-kill", "stop-latency", "stop-freeze", "stop-latency"
     )
-    assert cut.error == lift.error == "not-now: n2 stands still, so no fault can be changed"
+    assert cut.error == heal.error == "not-now: n2 stands still, so no fault can be changed"
     assert cut.type == "fail"
-    assert lift.type == "fail"
+    assert heal.type == "fail"
     assert thaw.value["proven"]
     assert late.value["proven"]
-    assert to_lift == []
+    assert to_heal == []
 
 
-def test_a_freeze_is_lifted_first_and_link_faults_late() -> None:
-    _, to_lift = run_faults(FakeMachines(), "start-latency", "start-power", "start-freeze", target="n2")
-    assert to_lift == ["stop-power", "stop-latency"]  # the node that has no power is not frozen
-    _, to_lift = run_faults(FakeMachines(), "start-latency", "start-freeze", target="n2")
-    assert to_lift == ["stop-freeze", "stop-latency"]
+def test_a_freeze_is_healed_first_and_link_faults_late() -> None:
+    _, to_heal = run_faults(FakeMachines(), "start-latency", "start-power", "start-freeze", target="n2")
+    assert to_heal == ["stop-power", "stop-latency"]  # the node that has no power is not frozen
+    _, to_heal = run_faults(FakeMachines(), "start-latency", "start-freeze", target="n2")
+    assert to_heal == ["stop-freeze", "stop-latency"]
     order = ["clock-skew", "membership", "latency", "partition", "kill", "freeze"]
-    order.sort(key=lambda kind: lifting_order(find_fault(kind)))
+    order.sort(key=lambda kind: healing_order(find_fault(kind)))
     assert order == [
         "freeze",
         "kill",
@@ -182,7 +182,7 @@ def test_a_freeze_is_lifted_first_and_link_faults_late() -> None:
     ]
 
 
-def test_a_crash_loop_strikes_until_it_is_lifted_and_a_rolling_restart_takes_turns() -> None:
+def test_a_crash_loop_strikes_until_it_is_healed_and_a_rolling_restart_takes_turns() -> None:
     machines = FakeMachines()
     (_, stop), _ = run_faults(machines, "start-crash-loop", "stop-crash-loop", wait_s=10.0)
     assert 6 <= machines.kills <= 60
@@ -275,7 +275,7 @@ def test_members_are_taken_out_and_added_again() -> None:
     assert gone.proven is True
     assert gone.text == "members: n1 n2"
     assert store.current == ["n1", "n2"]
-    back = run_virtual(fault.lift(["n3"]))
+    back = run_virtual(fault.heal(["n3"]))
     assert (back.proven, back.text) == (True, "members: n1 n2 n3")
     with pytest.raises(NotNow, match="n1: busy; members: n1 n2 n3"):
         run_virtual(Membership(FakeMachines(), FakeStore("n1: busy")).inject(["n3"]))
@@ -361,31 +361,31 @@ def test_a_registered_nemesis_must_be_a_fault(monkeypatch: pytest.MonkeyPatch) -
 
 
 def test_faults_that_change_the_same_link_setting_exclude_each_other() -> None:
-    completions, to_lift = run_faults(
+    completions, to_heal = run_faults(
         FakeMachines(), "start-latency", "start-loss", "start-clog", "stop-clog", "stop-latency", "start-loss"
     )
-    assert [op.error for op in completions] == [None, "in-force: latency-1 is not lifted yet", None, None, None, None]
-    assert to_lift == ["stop-loss"]
-    completions, to_lift = run_faults(FakeMachines(), "start-partition", "start-clog", "start-reset", "start-port")
-    assert [op.error for op in completions] == [None, *["in-force: partition-1 is not lifted yet"] * 3]
+    assert [op.error for op in completions] == [None, "in-force: latency-1 is not healed yet", None, None, None, None]
+    assert to_heal == ["stop-loss"]
+    completions, to_heal = run_faults(FakeMachines(), "start-partition", "start-clog", "start-reset", "start-port")
+    assert [op.error for op in completions] == [None, *["in-force: partition-1 is not healed yet"] * 3]
 
 
-def test_latency_is_neither_injected_nor_lifted_on_cut_links() -> None:
-    completions, to_lift = run_faults(
+def test_latency_is_neither_injected_nor_healed_on_cut_links() -> None:
+    completions, to_heal = run_faults(
         FakeMachines(), "start-partition", "start-latency", "stop-partition", "start-latency"
     )
     assert completions[1].error == "no-target: nothing passes between n2 n1 n3 now"
     assert completions[3].type == "ok"
-    assert to_lift == ["stop-latency"]
+    assert to_heal == ["stop-latency"]
     functions = ("start-latency", "start-partition", "stop-latency", "stop-partition", "stop-latency")
-    completions, to_lift = run_faults(FakeMachines(), *functions)
+    completions, to_heal = run_faults(FakeMachines(), *functions)
     assert (completions[2].type, completions[2].error) == ("fail", "not-now: nothing passes between n2 n1 n3 now")
     assert completions[4].value["proven"]
-    _, to_lift = run_faults(FakeMachines(), "start-latency", "start-partition")
-    assert to_lift == ["stop-partition", "stop-latency"]
+    _, to_heal = run_faults(FakeMachines(), "start-latency", "start-partition")
+    assert to_heal == ["stop-partition", "stop-latency"]
 
 
-def test_a_partition_is_seen_to_be_lifted_although_the_links_lose_packets() -> None:
+def test_a_partition_is_seen_to_be_healed_although_the_links_lose_packets() -> None:
     class LossyMachines(FakeMachines):
         """Only every third probe of a link arrives."""
 
@@ -426,7 +426,7 @@ def test_the_tolerance_of_a_drift_sample_depends_on_how_long_the_readings_took(s
 
 
 @pytest.mark.parametrize("kind", ["crash-loop", "clock-strobe"])
-def test_a_repeating_fault_ends_with_the_run_even_if_it_is_not_lifted(kind: str) -> None:
+def test_a_repeating_fault_ends_with_the_run_even_if_it_is_not_healed(kind: str) -> None:
     machines = FakeMachines()
 
     async def leader() -> None:
@@ -489,7 +489,7 @@ def test_every_kind_of_fault_says_which_real_event_it_stands_for() -> None:
 
 def test_a_kill_that_healing_a_disk_needed_is_in_the_history() -> None:
     machines = FakeMachines()
-    machines.mend_disk = AsyncMock(return_value=DiskRepair("written", killed_server=True))
+    machines.repair_disk = AsyncMock(return_value=DiskRepair("written", killed_server=True))
     (start, stop), _ = run_faults(machines, "start-disk-read-only", "stop-disk-read-only")
     (window,) = fault_windows([Op(process=NEMESIS, f=start.f), start, Op(process=NEMESIS, f=stop.f), stop])
     assert window.killed_to_heal == ("n2",)

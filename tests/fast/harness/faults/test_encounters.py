@@ -42,8 +42,8 @@ class TwoPortSystem:
             await asyncio.sleep(0.1)
 
 
-def inject_and_lift(kind: str, after_s: float = 3.0, meanwhile: str = "") -> dict[str, Any]:
-    """Inject a fault, lift it after `after_s`, and return the value of the stop operation."""
+def inject_and_heal(kind: str, after_s: float = 3.0, meanwhile: str = "") -> dict[str, Any]:
+    """Inject a fault, heal it after `after_s`, and return the value of the stop operation."""
     environment = SimEnvironment(1)
     loop = environment.new_event_loop()
 
@@ -68,22 +68,22 @@ def inject_and_lift(kind: str, after_s: float = 3.0, meanwhile: str = "") -> dic
 
 @pytest.mark.parametrize("kind", ["partition", "reset", "latency", "clog"])
 def test_a_fault_of_the_links_that_servers_use_reaches_them(kind: str) -> None:
-    value = inject_and_lift(kind)
+    value = inject_and_heal(kind)
     assert value["reached"] is True
     assert value["evidence"][-1].startswith("messages from server to server that met it: ")
 
 
 def test_a_cut_of_a_port_that_servers_do_not_use_between_themselves_reaches_nobody() -> None:
-    value = inject_and_lift("port")
+    value = inject_and_heal("port")
     assert value["proven"] is True
     assert value["reached"] is False
     assert value["evidence"][-1].startswith("no message from server to server met it")
 
 
 def test_reached_is_omitted_if_the_fault_was_brief_or_the_server_is_down() -> None:
-    assert "reached" not in inject_and_lift("port", after_s=0.1)
-    assert "reached" not in inject_and_lift("port", meanwhile="kill")
+    assert "reached" not in inject_and_heal("port", after_s=0.1)
+    assert "reached" not in inject_and_heal("port", meanwhile="kill")
 
 
 def test_reached_is_omitted_if_the_interface_counts_no_messages() -> None:
-    assert "reached" not in inject_and_lift("clock-skew")
+    assert "reached" not in inject_and_heal("clock-skew")

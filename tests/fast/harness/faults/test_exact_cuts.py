@@ -78,12 +78,12 @@ def test_exact_cuts_of_different_kinds_are_in_force_together_on_different_links(
 )
 def test_a_fault_on_a_link_that_is_already_cut_waits(second: PlannedFault) -> None:
     completions = run_steps(FakeMachines(), [cut_fault("reset", ("n1", "n2")), second], "start 0", "start 1")
-    assert completions[1].error == "in-force: reset-1 is not lifted yet"
+    assert completions[1].error == "in-force: reset-1 is not healed yet"
 
 
 def test_exact_cuts_wait_for_links_that_are_clogged() -> None:
     faults = [PlannedFault(kind="clog", target="n1"), cut_fault("partition", ("n2", "n3"))]
-    assert run_steps(FakeMachines(), faults, "start 0", "start 1")[1].error == "in-force: clog-1 is not lifted yet"
+    assert run_steps(FakeMachines(), faults, "start 0", "start 1")[1].error == "in-force: clog-1 is not healed yet"
 
 
 def resolve_target(target: str, leader: str | None, nodes: tuple[str, ...] = NODES) -> Any:

@@ -110,7 +110,7 @@ def run_faults(cluster, *functions, leader="n2", **plan):
     return nemesis, idle_time.run(main())
 
 
-def test_a_partition_is_proven_when_it_holds_and_when_it_is_lifted():
+def test_a_partition_is_proven_when_it_holds_and_when_it_is_healed():
     cluster = FakeCluster()
     _, (start, stop) = run_faults(cluster, "start-partition", "stop-partition", target="leader")
     assert start.type == stop.type == "ok"
@@ -142,10 +142,10 @@ def test_a_process_fault_is_proven_by_the_state_of_the_process(kind, state):
     assert start.value["proven"]
     assert start.value["nodes"] == ["n1", "n3"]
     assert cluster.processes.states == {"n1": state, "n3": state}
-    assert [op.f for op in nemesis.lifting_ops()] == [f"stop-{kind}"]
+    assert [op.f for op in nemesis.healing_ops()] == [f"stop-{kind}"]
     idle_time.run(nemesis.heal())
     assert set(cluster.processes.states.values()) == {"running"}
-    assert nemesis.lifting_ops() == []
+    assert nemesis.healing_ops() == []
 
 
 def test_a_kill_that_leaves_the_process_running_is_not_proven():
@@ -209,10 +209,10 @@ def test_a_clock_that_is_not_where_it_was_set_proves_nothing(clocks):
 def test_heal_resets_all_clocks():
     cluster = FakeCluster()
     nemesis, _ = run_faults(cluster, "start-clock-skew", target="all")
-    assert [op.f for op in nemesis.lifting_ops()] == ["stop-clock-skew"]
+    assert [op.f for op in nemesis.healing_ops()] == ["stop-clock-skew"]
     idle_time.run(nemesis.heal())
     assert set(cluster.clocks.offsets.values()) == {0}
-    assert nemesis.lifting_ops() == []
+    assert nemesis.healing_ops() == []
 
 
 def test_a_fault_without_a_target_fails_and_changes_nothing():
@@ -223,7 +223,7 @@ def test_a_fault_without_a_target_fails_and_changes_nothing():
     assert cluster.processes.states == {}
 
 
-def test_lifting_an_inactive_fault_fails():
+def test_healing_an_inactive_fault_fails():
     _, (stop,) = run_faults(FakeCluster(), "stop-pause", target="n1")
     assert stop.type == "fail"
 
@@ -276,7 +276,7 @@ def test_links_of_a_machine_without_power_prove_nothing():
         runner = FaultRunner("partition-1", find_fault("partition"), context)
         view = ClusterView(offline=frozenset(offline_nodes))
         op = Op(process=NEMESIS, f="any")
-        return await runner.inject(op, view), await runner.lift(op, view)
+        return await runner.inject(op, view), await runner.heal(op, view)
 
     cut, heal = idle_time.run(main({"n1"}))
     assert cut.value["proven"]
@@ -289,27 +289,27 @@ def test_links_of_a_machine_without_power_prove_nothing():
     assert cut.error.split(":")[0] == "no-target"
 
 
-def test_a_partition_is_not_lifted_while_its_links_cannot_be_probed():
+def test_a_partition_is_not_healed_while_its_links_cannot_be_probed():
     cluster = FakeCluster()
     operations = ("start-partition", "start-power", "stop-partition", "start-partition", "stop-power", "stop-partition")
     _, (_, _, early, again, _, late) = run_faults(cluster, *operations, target="n2")
     assert (early.type, early.error) == ("fail", "not-now: every cut link has an end without power")
-    assert (again.type, again.error) == ("fail", "in-force: partition-1 is not lifted yet")
+    assert (again.type, again.error) == ("fail", "in-force: partition-1 is not healed yet")
     assert late.value["proven"]
     assert cluster.net.cuts == set()
 
 
 def test_power_comes_back_before_links_are_probed():
     nemesis, _ = run_faults(FakeCluster(), "start-partition", "start-power", target="n2")
-    assert [op.f for op in nemesis.lifting_ops()] == ["stop-power", "stop-partition"]
+    assert [op.f for op in nemesis.healing_ops()] == ["stop-power", "stop-partition"]
 
 
 def test_an_injection_records_the_nodes_their_roles_and_the_phase():
-    _, (kill, lifted, again) = run_faults(FakeCluster(), "start-kill", "stop-kill", "start-kill", target="n1,n2")
+    _, (kill, healed, again) = run_faults(FakeCluster(), "start-kill", "stop-kill", "start-kill", target="n1,n2")
     assert kill.value["nodes"] == ["n1", "n2"]
     assert kill.value["roles"] == ["follower", "leader"]
     assert kill.value["phase"] == "steady"
-    assert "roles" not in lifted.value
+    assert "roles" not in healed.value
     assert again.value["phase"] == "recovering"
     _, (without_leader,) = run_faults(FakeCluster(), "start-pause", target="n1", leader=None)
     assert (without_leader.value["roles"], without_leader.value["phase"]) == (["follower"], "electing")

@@ -26,7 +26,7 @@ def fault(kind, node="n2"):
         kind=kind,
         nodes=(node,),
         start_ns=10 * SECOND_NS,
-        lifting_ns=19 * SECOND_NS,
+        healing_ns=19 * SECOND_NS,
         stop_ns=20 * SECOND_NS,
     )
 
@@ -74,7 +74,7 @@ def test_an_exit_after_a_power_failure_says_what_was_torn_and_quotes_no_line_of_
 @pytest.mark.parametrize(
     ("started_s", "earlier_exits", "upgrades"),
     [
-        pytest.param(40, [], [], id="long after the lifting"),
+        pytest.param(40, [], [], id="long after the healing"),
         pytest.param(22, [], [NodeUpgrade(node="n2", stopping_ns=21 * SECOND_NS)], id="an upgrade"),
         pytest.param(
             22, [ServerExit(node="n2", code=1, last_lines="", started_s=19.5, noticed_s=21)], [], id="an exit"

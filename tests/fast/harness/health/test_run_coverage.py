@@ -233,12 +233,12 @@ def test_beside_scenarios_one_injection_may_come_to_nothing(misses, is_tested):
     assert (describe_gaps("faults", script, faults=("partition", "disk-full"), planned=planned) == "") == is_tested
 
 
-def test_an_unproven_lifting_does_not_count():
+def test_an_unproven_healing_does_not_count():
     script = Script()
     script.fault("start")
     script.read(1, 5)
     script.fault("stop", proven=False)
-    assert describe_gaps("faults", script, faults=("partition",)) == "There is no evidence that partition-1 was lifted."
+    assert describe_gaps("faults", script, faults=("partition",)) == "There is no evidence that partition-1 was healed."
 
 
 def test_one_unproven_fault_among_many_does_not_make_a_run_untested():

@@ -146,13 +146,13 @@ def test_a_short_plan_begins_just_before_its_faults_and_aims_them_by_roles() -> 
 
 def test_a_fault_of_a_scenario_keeps_its_cue_only_if_the_fault_before_it_stays() -> None:
     cut = make_suspect(4, 20.0, {"n2": "leader"}, kind="partition", target="leader", scenario="e", at_s=0.4)
-    kill = make_suspect(5, 21.2, {"n2": "leader"}, target="there", scenario="e", cue="lifted", at_s=0.2)
+    kill = make_suspect(5, 21.2, {"n2": "leader"}, target="there", scenario="e", cue="healed", at_s=0.2)
     both = cut_around([cut, kill], 22.0)
 
     def list_faults(excerpt: Excerpt) -> list[tuple[float, str, str]]:
         return [(fault.at_s, fault.cue, fault.target) for fault in build_short_plan(PLAN, excerpt).faults or ()]
 
-    assert list_faults(both) == [(1.5, "started", "leader"), (0.2, "lifted", "there")]
+    assert list_faults(both) == [(1.5, "started", "leader"), (0.2, "healed", "there")]
     assert list_faults(both.without(cut)) == [(2.7, "started", "leader")]
 
 

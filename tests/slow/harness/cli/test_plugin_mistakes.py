@@ -27,7 +27,7 @@ from splitbrain import Evidence, FaultKind
 class Broken:
     def __init__(self, context): pass
     async def inject(self, nodes): 1 / 0
-    async def lift(self, nodes): return Evidence("lifted", proven=True)
+    async def heal(self, nodes): return Evidence("healed", proven=True)
 FAULTS = {"mine": FaultKind(summary="mine", needs={"processes"}, make=Broken)}
 """
 SHORT_RUN = ["--nodes", "3", "--seed", "1", "--time-limit", "3", "--rate", "20"]

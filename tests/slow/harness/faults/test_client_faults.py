@@ -55,7 +55,7 @@ async def proxied_server():
 
 
 def make_fault(kind, cluster, seed=0):
-    plan = Plan(nodes=1, op_timeout_s=1e6)  # a delay then lasts until it is lifted
+    plan = Plan(nodes=1, op_timeout_s=1e6)  # a delay then lasts until it is healed
     random = Streams(seed).stream("faults")
     return find_fault(kind).make(FaultContext(kind, PlannedFault(kind=kind), "all", plan, cluster, random))
 
@@ -84,7 +84,7 @@ async def wait_until(condition):
         ("client-delay", True, True, "requests and answers delayed: 1"),
     ],
 )
-def test_a_fault_hits_the_first_message_and_none_after_it_is_lifted(kind, is_received, is_answered, evidence, seed):
+def test_a_fault_hits_the_first_message_and_none_after_it_is_healed(kind, is_received, is_answered, evidence, seed):
     async def main():
         async with proxied_server() as (echo, cluster):
             address = cluster.for_clients().address("n1")
@@ -97,8 +97,8 @@ def test_a_fault_hits_the_first_message_and_none_after_it_is_lifted(kind, is_rec
 
             await wait_until(has_hit)
             assert echo.lines.qsize() == (kind == "lost-answer")
-            lifted = await fault.lift(["n1"])
-            assert (lifted.text, lifted.figures) == (evidence, {"reached": True})
+            healed = await fault.heal(["n1"])
+            assert (healed.text, healed.figures) == (evidence, {"reached": True})
             assert await asking == (b"first\n" if is_answered else b"")
             assert await ask(address, b"second\n") == b"second\n"
             assert echo.lines.qsize() == 1 + is_received
@@ -123,7 +123,7 @@ def test_a_connection_that_has_lost_a_request_delivers_no_later_one():
                     return fault.count > 0
 
                 await wait_until(has_hit)
-                await fault.lift(["n1"])
+                await fault.heal(["n1"])
             assert echo.lines.empty()
 
     asyncio.run(main())
@@ -138,11 +138,11 @@ def test_a_fault_that_no_client_passes_has_not_reached_them_and_says_why(success
             for _ in range(successes):
                 assert await ask(cluster.address("n1"), b"direct\n")
                 cluster.proxy.on_event(Op(process=0, type="ok", f="read"))
-            return await fault.lift(["n1"])
+            return await fault.heal(["n1"])
 
-    lifted = asyncio.run(main())
-    assert lifted.figures == {"reached": False}
-    assert reason in lifted.text
+    healed = asyncio.run(main())
+    assert healed.figures == {"reached": False}
+    assert reason in healed.text
 
 
 def test_the_proxy_refuses_connections_while_its_server_is_down():
@@ -214,7 +214,7 @@ def test_only_a_plan_with_these_faults_needs_a_proxy_and_running_has_them_by_def
 
 @pytest.mark.parametrize(("mode", "has_them"), [("disable", True), ("verify-full", False)])
 def test_a_hunt_leaves_them_out_if_clients_check_the_name_of_the_server(mode, has_them):
-    own_faults = {"nothing": {"inject": "true", "lift": "true"}}
+    own_faults = {"nothing": {"inject": "true", "heal": "true"}}
     options = {"client": f"postgresql://127.0.0.1:1/db?sslmode={mode}"}
     swarm = Swarm({"options": options, "own_faults": own_faults})
     assert ("lost-answer" in swarm.faults.names) == has_them

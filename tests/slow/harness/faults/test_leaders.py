@@ -99,7 +99,7 @@ def cut_in_turn(nodes, count, length_s):
 def test_cuts_take_every_node_in_turn_and_do_not_wait_for_a_probe():
     windows, longest_s = cut_in_turn(MemoryNodes(NODES), 3, 0.2)
     assert [window.nodes for window in windows] == [(node,) for node in NODES]
-    assert all(window.injected_proven and window.lifted_proven for window in windows)
+    assert all(window.injected_proven and window.healed_proven for window in windows)
     assert longest_s < 0.05
 
 

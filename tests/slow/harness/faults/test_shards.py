@@ -69,7 +69,7 @@ def build_cluster():
 
 
 def cut(answers, faults):
-    """Inject and lift these partitions, in a cluster whose nodes always give the same answers."""
+    """Inject and heal these partitions, in a cluster whose nodes always give the same answers."""
     _, cluster = build_cluster()
 
     async def ask():

@@ -197,15 +197,15 @@ def test_a_run_goes_through_its_phases_and_undoes_everything(make_controller):
     assert {"read", "write", "cas", "start-kill", "stop-kill"} <= kinds
 
 
-def test_the_last_faults_are_lifted_before_the_final_reads(make_controller):
+def test_the_last_faults_are_healed_before_the_final_reads(make_controller):
     controller = make_controller(nemesis=("kill",), interval_s=0.05, duration_s=30.0)
     controller.execute()
     events = read_history(controller.directory.history_path).events
-    lifted = max(event.index for event in events if event.f == "stop-kill" and event.type == "ok")
-    assert [event.f for event in events[lifted + 1 :] if not event.is_client() and event.f not in OBSERVATIONS] == [
+    healed = max(event.index for event in events if event.f == "stop-kill" and event.type == "ok")
+    assert [event.f for event in events[healed + 1 :] if not event.is_client() and event.f not in OBSERVATIONS] == [
         FINAL_READS
     ]
-    assert any(event.f == "read" for event in events[lifted + 1 :])
+    assert any(event.f == "read" for event in events[healed + 1 :])
     assert set(controller.environment.made[0].processes.states.values()) == {"running"}
 
 
@@ -395,7 +395,7 @@ async def hang(_client, _op):
     await asyncio.Event().wait()
 
 
-def test_faults_are_lifted_at_the_time_limit_while_clients_still_wait(make_controller, monkeypatch):
+def test_faults_are_healed_at_the_time_limit_while_clients_still_wait(make_controller, monkeypatch):
     monkeypatch.setattr(FakeClient, "invoke", hang)
     monkeypatch.setattr("splitbrain.harness.runs.driver.FINAL_READS_S", 0.1)
     controller = make_controller(nemesis=("kill",), interval_s=0.05, duration_s=30.0, op_timeout_s=1.5, concurrency=2)

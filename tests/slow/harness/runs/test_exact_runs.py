@@ -114,7 +114,7 @@ def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
         assert logs_before(judged.logs, struck_s) == logs_before(reference_logs, struck_s)
 
 
-def test_a_fault_that_outlasts_the_main_phase_is_recorded_and_lifted():
+def test_a_fault_that_outlasts_the_main_phase_is_recorded_and_healed():
     plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
     last = fault_at("kill", "sent", 20)
     judged = run_plan(with_faults(plan, (last,)))

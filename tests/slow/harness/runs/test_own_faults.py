@@ -1,4 +1,4 @@
-"""Faults from a plan's own commands: what is proven, what is lifted, what is refused, and what is kept."""
+"""Faults from a plan's own commands: what is proven, what is healed, what is refused, and what is kept."""
 
 import asyncio
 import os
@@ -22,7 +22,7 @@ from splitbrain.reports.counterexample.faults import describe_fault_start
 from tests.support.leftovers import remove_leftovers
 from tests.support.made_evidence import build_evidence
 
-MARK = {"inject": "touch {node}", "lift": "rm -f {node}", "prove": "test -e {node}"}
+MARK = {"inject": "touch {node}", "heal": "rm -f {node}", "prove": "test -e {node}"}
 RUNNING = {"system": "etcd", "on": "running", "options": {"addresses": "127.0.0.1:1,127.0.0.1:2"}}
 
 
@@ -53,11 +53,11 @@ def perform(verbs, **changes):
         return asyncio.run(main())
 
 
-def test_a_fault_is_proven_both_ways_and_lifted_once(tmp_path):
-    start, stop = perform(["start", "stop"], lift="rm {node} && echo {node} >> lifts")
+def test_a_fault_is_proven_both_ways_and_healed_once(tmp_path):
+    start, stop = perform(["start", "stop"], heal="rm {node} && echo {node} >> heals")
     assert (start.value["nodes"], start.value["proven"], stop.value["proven"]) == (["n2"], True, True)
     assert "without_proof" not in start.value
-    assert (tmp_path / "lifts").read_text() == "n2\n"
+    assert (tmp_path / "heals").read_text() == "n2\n"
 
 
 @pytest.mark.parametrize(
@@ -81,21 +81,21 @@ def test_a_fault_without_a_proof_says_so():
 
 
 def test_a_command_without_placeholders_hits_no_known_node_and_may_leave_a_program_running():
-    start, _ = perform(["start", "stop"], inject="sleep 100 & echo $! > pid", lift="kill $(cat pid)", prove="")
+    start, _ = perform(["start", "stop"], inject="sleep 100 & echo $! > pid", heal="kill $(cat pid)", prove="")
     assert (start.value["nodes"], start.value["proven"]) == ([], True)
     fault = build_evidence(fault="mark-1", kind="mark", nodes=(), start_ns=0, stop_ns=1, proven=True)
     assert describe_fault_start(fault) == "The fault mark begins."
 
 
-def test_a_fault_is_lifted_when_the_run_ends_without_healing(tmp_path):
+def test_a_fault_is_healed_when_the_run_ends_without_healing(tmp_path):
     (start,) = perform(["start"])
     assert start.value["proven"]
     assert not (tmp_path / "n2").exists()
 
 
-def test_a_fault_that_cannot_be_lifted_is_left_to_cleanup(tmp_path, monkeypatch):
-    with pytest.raises(InfrastructureError, match="Cannot undo fault mark, of the run marks: `lift` gave exit"):
-        perform(["start", "stop"], lift="test -e repaired && rm {node}")
+def test_a_fault_that_cannot_be_healed_is_left_to_cleanup(tmp_path, monkeypatch):
+    with pytest.raises(InfrastructureError, match="Cannot undo fault mark, of the run marks: `heal` gave exit"):
+        perform(["start", "stop"], heal="test -e repaired && rm {node}")
     (tmp_path / "repaired").touch()
     monkeypatch.chdir("/")
     assert remove_leftovers("marks") == ["fault mark, of the run marks"]
@@ -105,34 +105,34 @@ def test_a_fault_that_cannot_be_lifted_is_left_to_cleanup(tmp_path, monkeypatch)
 
 def test_a_fault_stays_in_the_ledger_if_every_command_fails():
     with pytest.raises(InfrastructureError, match="Cannot undo fault mark"):
-        perform(["start", "stop"], inject="exit 255", lift="exit 255", prove="exit 255")
+        perform(["start", "stop"], inject="exit 255", heal="exit 255", prove="exit 255")
 
 
 @pytest.mark.real_time
-def test_an_injection_that_timed_out_is_lifted_twice(tmp_path):
-    perform(["start", "stop"], inject="sleep 100", lift="echo >>lifts", prove="", timeout_s=1)
-    assert (tmp_path / "lifts").read_text() == "\n\n"
+def test_an_injection_that_timed_out_is_healed_twice(tmp_path):
+    perform(["start", "stop"], inject="sleep 100", heal="echo >>heals", prove="", timeout_s=1)
+    assert (tmp_path / "heals").read_text() == "\n\n"
 
 
-def test_nothing_is_injected_after_a_lift_has_failed(tmp_path):
-    lift = "test -e tried && rm {node} || ! touch tried"
-    completions = perform(["start", "stop", "start", "stop", "start"], lift=lift)
+def test_nothing_is_injected_after_a_heal_has_failed(tmp_path):
+    heal = "test -e tried && rm {node} || ! touch tried"
+    completions = perform(["start", "stop", "start", "stop", "start"], heal=heal)
     assert [op.type for op in completions] == ["ok", "info", "fail", "ok", "fail"]
     assert not (tmp_path / "n2").exists()
 
 
 @pytest.mark.real_time
 def test_a_fault_stays_in_the_ledger_while_its_proof_succeeds(tmp_path):
-    with pytest.raises(InfrastructureError, match="`lift` succeeded, but after 1 s `prove`"):
-        perform(["start", "stop"], lift="true", timeout_s=1)
+    with pytest.raises(InfrastructureError, match="`heal` succeeded, but after 1 s `prove`"):
+        perform(["start", "stop"], heal="true", timeout_s=1)
     (tmp_path / "n2").unlink()
     assert remove_leftovers("marks") == ["fault mark, of the run marks"]
 
 
-def test_cleanup_does_not_run_a_lift_whose_variable_has_changed(tmp_path, monkeypatch):
+def test_cleanup_does_not_run_a_heal_whose_variable_has_changed(tmp_path, monkeypatch):
     monkeypatch.setenv("PLACE", "staging")
     with pytest.raises(InfrastructureError):
-        perform(["start"], lift="touch in-$PLACE; false")
+        perform(["start"], heal="touch in-$PLACE; false")
     monkeypatch.setenv("PLACE", "production")
     with pytest.raises(InfrastructureError, match=r"\$PLACE is not as it was"):
         remove_leftovers("marks")
@@ -178,7 +178,7 @@ def test_a_hunt_leaves_the_settings_of_running_servers_alone():
     [
         ({"own_faults": {"mark": MARK}}, "cannot run in the simulation"),
         ({**RUNNING, "own_faults": {"kill": MARK}}, "already"),
-        ({**RUNNING, "own_faults": {"mark": {"inject": "true"}}}, "needs the command 'lift'"),
+        ({**RUNNING, "own_faults": {"mark": {"inject": "true"}}}, "needs the command 'heal'"),
         (with_mark(proof="true"), "Did you mean 'prove'"),
         (with_mark(effect="kill"), "Did you mean 'kills'"),
         (with_mark(inject="touch {nod}"), "Did you mean {node}"),
@@ -194,13 +194,13 @@ def test_a_mistake_is_refused_before_anything_runs(fields, reason):
 
 def test_cleanup_quotes_no_output_because_it_does_not_know_the_secrets_of_the_run(monkeypatch):
     with pytest.raises(InfrastructureError, match="exit status 1: printed"):
-        perform(["start"], lift="echo printed; false")
+        perform(["start"], heal="echo printed; false")
     monkeypatch.setattr("splitbrain.harness.runs.own_faults.THIS_PROCESS", "another")
     with pytest.raises(InfrastructureError, match=r"exit status 1\. "):
         remove_leftovers("marks")
 
 
-def test_a_killed_injection_that_takes_effect_later_is_lifted_again(tmp_path, monkeypatch):
+def test_a_killed_injection_that_takes_effect_later_is_healed_again(tmp_path, monkeypatch):
     perform(["start"], inject="cat state/*/marks-*.jsonl >killed # {node}", prove="")
     (tmp_path / "killed").rename(tmp_path / "state" / "splitbrain" / "marks-00.jsonl")
     waits = []

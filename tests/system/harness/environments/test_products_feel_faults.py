@@ -169,7 +169,7 @@ def test_the_servers_own_writes_fail_under_its_own_user(beating: Up, kind: str, 
     assert answer in beating.do(disks.break_disk("n3", kind))
     for process in PROCESSES:
         assert eventually(lambda process=process: state_of(beating, "n3", process)["sync"] == answer)
-    beating.do(disks.mend_disk("n3"))
+    beating.do(disks.repair_disk("n3"))
     for process in PROCESSES:
         assert eventually(lambda process=process: state_of(beating, "n3", process)["sync"] == "done")
 
@@ -181,7 +181,7 @@ def test_a_sync_that_lies_is_a_call_of_the_server_that_did_nothing(beating: Up) 
     assert "fsync(" in beating.do(disks.break_disk("n3", "lying-fsync"))
     assert eventually(lambda: beating.do(disks.count_encounters(["n3"])) > 5)
     assert {state_of(beating, "n3", process)["sync"] for process in PROCESSES} == {"done"}
-    assert int(beating.do(disks.mend_disk("n3")).evidence.split()[0]) > 5
+    assert int(beating.do(disks.repair_disk("n3")).evidence.split()[0]) > 5
 
 
 def silent_links(up: Up, node: str) -> set[str]:
@@ -285,7 +285,7 @@ def is_felt(up: Up, began: float) -> bool:
 
 @on(SSH, LOCAL)
 @pytest.mark.parametrize("kind", EVERYWHERE)
-def test_a_fault_that_is_proven_is_felt_until_it_is_lifted(beating: Up, kind: str) -> None:
+def test_a_fault_that_is_proven_is_felt_until_it_is_healed(beating: Up, kind: str) -> None:
     check_felt(beating, kind)
 
 

@@ -60,7 +60,7 @@ def test_each_second_of_a_round_belongs_to_one_part(now_s):
     assert stopwatch.stop() == {
         "starting nodes": 2,
         "pauses": 3,
-        "injecting and lifting": 2,
+        "injecting and healing": 2,
         "under faults": 10,
         "waiting for service": 4,
         "final reads": 5,

@@ -76,8 +76,8 @@ def test_a_fault_of_one_kind_leaves_those_of_others_in_force(nodes: MemoryNodes)
     assert nodes.queues["n2"] == {}
     assert len(nodes.rules["n2"]) == 2
     assert len(nodes.rules["n3"]) == 1
-    for lift in (net.resets([]), net.cut_port([], 7000)):
-        run(lift)
+    for heal in (net.resets([]), net.cut_port([], 7000)):
+        run(heal)
     assert nodes.rules == {node: [] for node in NODES}
 
 

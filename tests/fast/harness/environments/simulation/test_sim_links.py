@@ -102,7 +102,7 @@ def test_single_links_can_be_of_another_kind():
     assert max(latencies(received)) < 0.4
 
 
-def test_a_shape_adds_delay_one_way_only_and_is_lifted():
+def test_a_shape_adds_delay_one_way_only_and_is_healed():
     async def test(cluster, loop):
         before = await cluster.net.round_trip_ms("n1", "n2", 20)
         await cluster.net.shape({FORWARD: LinkShape(delay_ms=50, jitter_ms=20)})
@@ -284,7 +284,7 @@ async def measure_median_trip_ms(cluster, way=FORWARD):
     return statistics.median([trip for trip in await cluster.net.round_trip_ms(*way, 9) if trip is not None])
 
 
-def test_a_cut_is_lifted_while_its_links_are_shaped_and_the_shape_stays():
+def test_a_cut_is_healed_while_its_links_are_shaped_and_the_shape_stays():
     async def test(cluster, loop):
         await cluster.net.cut([FORWARD, BACK])
         await cluster.net.shape({FORWARD: SLOW, BACK: LinkShape(loss=0.3)})
@@ -299,7 +299,7 @@ def test_a_cut_is_lifted_while_its_links_are_shaped_and_the_shape_stays():
     assert simulate(echo, test) == [True, True]
 
 
-def test_a_shape_is_lifted_while_its_links_are_cut_and_the_cut_stays():
+def test_a_shape_is_healed_while_its_links_are_cut_and_the_cut_stays():
     async def test(cluster, loop):
         await cluster.net.shape({FORWARD: SLOW})
         await cluster.net.cut([FORWARD])
@@ -333,7 +333,7 @@ def test_a_connection_over_a_shaped_link_loses_nothing_to_a_cut_that_comes_and_g
     assert latencies(received)[-1] < 0.1
 
 
-def test_a_cut_and_clogged_link_stays_blocked_until_both_are_lifted():
+def test_a_cut_and_clogged_link_stays_blocked_until_both_are_healed():
     async def test(cluster, loop):
         await cluster.net.clog([FORWARD])
         await cluster.net.cut([FORWARD])

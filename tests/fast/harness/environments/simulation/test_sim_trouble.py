@@ -91,26 +91,26 @@ def test_the_fault_interfaces_have_these_capabilities():
         ("error", errno.EIO, "Input/output error"),
     ],
 )
-def test_a_broken_disk_answers_with_its_error_until_it_is_mended(kind, number, message):
+def test_a_broken_disk_answers_with_its_error_until_it_is_repaired(kind, number, message):
     notes = []
 
     async def test(cluster, loop):
         broken_ns = loop.now_ns()
         evidence = await cluster.disks.break_disk("n1", kind)
         await asyncio.sleep(1)
-        mended_ns = loop.now_ns()
-        mend_evidence, _ = await cluster.disks.mend_disk("n1")
+        repaired_ns = loop.now_ns()
+        repair_evidence, _ = await cluster.disks.repair_disk("n1")
         await asyncio.sleep(1)
-        return broken_ns, mended_ns, evidence, mend_evidence
+        return broken_ns, repaired_ns, evidence, repair_evidence
 
-    broken_ns, mended_ns, evidence, mend_evidence = simulate(syncing_server(notes), test)
+    broken_ns, repaired_ns, evidence, repair_evidence = simulate(syncing_server(notes), test)
     assert message in evidence
-    assert "done" in mend_evidence
+    assert "done" in repair_evidence
     errors = [(at, code) for name, what, at, code in notes if (name, what) == ("n1", "error")]
     assert {code for _, code in errors} == {number}
-    assert all(broken_ns <= at < mended_ns for at, _ in errors)
-    assert not find_times(notes, "synced", broken_ns, mended_ns)
-    assert len(find_times(notes, "synced", mended_ns)) > 90
+    assert all(broken_ns <= at < repaired_ns for at, _ in errors)
+    assert not find_times(notes, "synced", broken_ns, repaired_ns)
+    assert len(find_times(notes, "synced", repaired_ns)) > 90
     assert find_times(notes, "error", node="n2") == []
 
 
@@ -129,22 +129,22 @@ def test_a_slow_disk_delays_the_process_and_its_answers():
         slow_s = loop.time() - asked_s
         await asyncio.sleep(5)
 
-        mended_ns = loop.now_ns()
-        await cluster.disks.mend_disk("n1")
+        repaired_ns = loop.now_ns()
+        await cluster.disks.repair_disk("n1")
         await asyncio.sleep(1)
-        return quick_s, slow_s, evidence, broken_ns, mended_ns
+        return quick_s, slow_s, evidence, broken_ns, repaired_ns
 
-    quick_s, slow_s, evidence, broken_ns, mended_ns = simulate(syncing_server(notes), test)
+    quick_s, slow_s, evidence, broken_ns, repaired_ns = simulate(syncing_server(notes), test)
     assert quick_s < 0.05
     assert 0.2 <= slow_s < 1
     assert "100 ms" in evidence
-    broken_for_s = (mended_ns - broken_ns) / SECOND_NS
-    rate = len(find_times(notes, "synced", broken_ns, mended_ns)) / broken_for_s
+    broken_for_s = (repaired_ns - broken_ns) / SECOND_NS
+    rate = len(find_times(notes, "synced", broken_ns, repaired_ns)) / broken_for_s
     assert rate == pytest.approx(5, abs=1)  # two calls of 0.1 s for each
-    assert len(find_times(notes, "synced", mended_ns)) > 90
+    assert len(find_times(notes, "synced", repaired_ns)) > 90
 
 
-def test_a_hung_disk_holds_the_process_until_it_is_mended_and_nothing_is_lost():
+def test_a_hung_disk_holds_the_process_until_it_is_repaired_and_nothing_is_lost():
     notes = []
 
     async def test(cluster, loop):
@@ -154,14 +154,14 @@ def test_a_hung_disk_holds_the_process_until_it_is_mended_and_nothing_is_lost():
         await asyncio.sleep(10)
         assert not asking.done()
         assert await cluster.processes.state("n1") == "running"
-        mended_ns = loop.now_ns()
-        await cluster.disks.mend_disk("n1")
+        repaired_ns = loop.now_ns()
+        await cluster.disks.repair_disk("n1")
         assert await asking == b"hello\n"
-        return hung_ns, mended_ns, loop.now_ns()
+        return hung_ns, repaired_ns, loop.now_ns()
 
-    hung_ns, mended_ns, answered_ns = simulate(syncing_server(notes), test)
-    assert len(find_times(notes, "synced", hung_ns, mended_ns)) <= 1
-    assert answered_ns - mended_ns < SECOND_NS // 10
+    hung_ns, repaired_ns, answered_ns = simulate(syncing_server(notes), test)
+    assert len(find_times(notes, "synced", hung_ns, repaired_ns)) <= 1
+    assert answered_ns - repaired_ns < SECOND_NS // 10
 
 
 @pytest.mark.parametrize("end", ["kill", "power_off"])
@@ -176,7 +176,7 @@ def test_a_process_on_a_hung_disk_can_be_ended(end):
         else:
             await cluster.disks.power_off("n1")
         assert await cluster.processes.state("n1") == "stopped"
-        await cluster.disks.mend_disk("n1")
+        await cluster.disks.repair_disk("n1")
         await cluster.processes.start("n1")
         restarted_ns = loop.now_ns()
         await asyncio.sleep(1)

@@ -195,6 +195,6 @@ def test_the_recorded_plan_keeps_what_the_run_waited_for():
 def test_a_fault_can_last_until_the_last_one_of_its_scenario_has_begun():
     behind = PlannedFault(kind="pause", scenario="e", until="last", duration_s=0.2)
     other = PlannedFault(kind="kill", scenario="e", at_s=1.0, duration_s=0.1)
-    last = PlannedFault(kind="partition", scenario="e", cue="lifted", at_s=2.0, duration_s=1.0)
+    last = PlannedFault(kind="partition", scenario="e", cue="healed", at_s=2.0, duration_s=1.0)
     paused, _, cut = FakeCluster(election_s=0.3).run([behind, other, last], 10.0)
     assert paused.stop_ns - cut.start_ns == 2 * TICK_NS

@@ -34,7 +34,7 @@ def test_operations_of_missing_workers_are_skipped():
     assert invocations(clients(ClientScript.of([PlannedOp(worker=7, f="read")], 2))) == []
 
 
-def test_a_fault_is_lifted_its_duration_after_it_took_hold():
+def test_a_fault_is_healed_its_duration_after_it_took_hold():
     script = build_script([PlannedFault(kind="kill", at_s=1.0, duration_s=0.5)])
     assert invocations(nemesis(script)) == [(1.0, NEMESIS, "start-kill"), (1.5, NEMESIS, "stop-kill")]
 
@@ -77,7 +77,7 @@ def test_one_list_may_hold_faults_that_wait_for_a_time_a_trigger_and_the_fault_b
         PlannedFault(kind="restart", after=Trigger("elected", delay_s=1.0), duration_s=0.5),
         # No write is acknowledged, so the scenario begins after a third of the run.
         PlannedFault(kind="partition", scenario="cut, then kill", at_s=0.5, duration_s=1.0),
-        PlannedFault(kind="kill", scenario="cut, then kill", cue="lifted", at_s=0.25, duration_s=0.25),
+        PlannedFault(kind="kill", scenario="cut, then kill", cue="healed", at_s=0.25, duration_s=0.25),
     ]
     triggered = Op(process=NEMESIS, type="info", f=TRIGGERED, time=10**9, value={"planned": 1, "node": "n2"})
     script = build_script(faults).update(None, triggered)
@@ -116,7 +116,7 @@ def test_every_kind_is_drawn_however_short_the_run(combine, time_limit_s, interv
     [("start", "no-target: nobody is leader now"), ("stop", "not-now: every link of partition-1 has no power")],
 )
 def test_a_refused_fault_operation_is_retried(verb, error):
-    """A partition whose links have no power cannot be lifted; it must not stay for the rest of the run."""
+    """A partition whose links have no power cannot be healed; it must not stay for the rest of the run."""
     script = build_script([PlannedFault(kind="partition", at_s=1.0, duration_s=1.0)], overlap=True)
     refusals = 2
     done = []

@@ -158,20 +158,20 @@ def test_a_lease_holds_while_monotonic_clocks_drift_as_it_assumes_and_breaks_whe
     assert ("linearizability", "stale-read") in broken
 
 
-def test_partitions_that_are_lifted_on_slow_links_are_known_to_be_lifted():
+def test_partitions_that_are_healed_on_slow_links_are_known_to_be_healed():
     plan = {"nodes": 3, "concurrency": 4, "rate": 60.0, "time_limit_s": 4.0, "quiet_s": 0.5, "combine": True}
     kinds = {"nemesis": ("partition", "packet"), "interval_s": 0.4, "duration_s": 0.7}
     options = {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300}
-    lifted = []
+    healed = []
     for seed in range(12):
         judged = run_plan({**plan, **kinds, "seed": seed, "options": options})
         windows = fault_windows(judged.history.events)
         assert not judged.anomalies(), seed
-        assert all(window.lifted_proven for window in windows), seed
+        assert all(window.healed_proven for window in windows), seed
         shaped = [window for window in windows if window.kind == "packet" and "delay" in window.detail]
         partitions = [window for window in windows if window.kind == "partition"]
         for partition in partitions:
             if any(slow.start_ns < partition.stop_ns < slow.stop_ns for slow in shaped):
-                lifted.append(partition)
-    assert lifted
-    assert all("all pass again" in " ".join(window.evidence) for window in lifted)
+                healed.append(partition)
+    assert healed
+    assert all("all pass again" in " ".join(window.evidence) for window in healed)

@@ -77,7 +77,7 @@ def start_and_stop(up: Up, kind: str, target: str, seed: int = 5) -> tuple[Op, O
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_fault_is_proven_to_hold_and_to_be_lifted(breakable: Up, kind: str) -> None:
+def test_a_fault_is_proven_to_hold_and_to_be_healed(breakable: Up, kind: str) -> None:
     start, stop = start_and_stop(breakable, kind, "n2")
     assert start.type == stop.type == "ok", (start, stop)
     assert start.value["proven"], start.value["evidence"]
@@ -196,7 +196,7 @@ def test_a_disk_becomes_read_only_under_a_program_that_writes(breakable: Up) -> 
     assert eventually(lambda: "held" in engine("exec", breakable.container("n2"), "ls", DATA))
     assert "Read-only" in breakable.do(disks.break_disk("n2", "read-only"))
     engine("exec", breakable.container("n2"), "pkill", "sleep")
-    assert "written" in breakable.do(disks.mend_disk("n2")).evidence
+    assert "written" in breakable.do(disks.repair_disk("n2")).evidence
     assert breakable.do(breakable.processes.state("n2")) == "running"
 
 
@@ -256,7 +256,7 @@ def test_corruption_hits_a_minority_and_persists(breakable: Up) -> None:
     breakable.do(wait_for_server(breakable.cluster, harmed[0]))
 
 
-def test_a_disk_can_hang_and_be_mended_under_a_wrong_clock(breakable: Up) -> None:
+def test_a_disk_can_hang_and_be_repaired_under_a_wrong_clock(breakable: Up) -> None:
     """The test write runs beside the server, whose new processes are stopped for a moment to change their clocks."""
     disks = breakable.cluster.disks
     clocks = breakable.cluster.clocks
@@ -266,6 +266,6 @@ def test_a_disk_can_hang_and_be_mended_under_a_wrong_clock(breakable: Up) -> Non
     try:
         assert "hangs" in breakable.do(disks.break_disk("n1", "hung"))
     finally:
-        mended = breakable.do(disks.mend_disk("n1")).evidence
+        repaired = breakable.do(disks.repair_disk("n1")).evidence
         breakable.do(clocks.set_offset_ns("n1", 0))
-    assert "written" in mended
+    assert "written" in repaired

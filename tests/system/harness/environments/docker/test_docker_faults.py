@@ -1,4 +1,4 @@
-"""Faults on containers: each is made, seen from outside, and lifted."""
+"""Faults on containers: each is made, seen from outside, and healed."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_a_one_way_cut_stops_one_way_only(up: Up) -> None:
     assert reached(up, ("n1", "n2"), ("n2", "n1"), ("n1", "n3"), ("n3", "n2")) == [False, True, True, True]
 
 
-def test_a_cut_replaces_the_one_before_and_heal_lifts_all(up: Up) -> None:
+def test_a_cut_replaces_the_one_before_and_heal_heals_all(up: Up) -> None:
     up.do(up.net.cut([("n1", "n2"), ("n2", "n1")]))
     up.do(up.net.cut([("n3", "n1")]))
     assert reached(up, ("n1", "n2"), ("n2", "n1"), ("n3", "n1")) == [True, True, False]

@@ -1,4 +1,4 @@
-"""Of every fault that `doctor` lists a short run of its own on containers: made, proven, lifted, proven, and survived.
+"""Of every fault that `doctor` lists a short run of its own on containers: made, proven, healed, proven, and survived.
 
 The store writes to a majority and syncs always, so it keeps its promises under each of them. Damage by `corrupt` falls
 on one node of three; an fsync that lies loses nothing while the power stays on.

@@ -122,7 +122,7 @@ def test_network_faults_need_namespaces(up: Up) -> None:
 
 
 @pytest.mark.namespaces
-def test_a_cut_is_one_way_replaces_the_one_before_and_is_lifted(namespaced: Up) -> None:
+def test_a_cut_is_one_way_replaces_the_one_before_and_is_healed(namespaced: Up) -> None:
     net = namespaced.cluster.net
 
     def reached(*links):

@@ -272,7 +272,7 @@ def test_a_single_call_of_the_server_fails() -> None:
             size = log.stat().st_size  # noqa: ASYNC240 - it takes microseconds
             await wait_until(lambda size=size: log.stat().st_size > size + 5000)
             assert await cluster.disks.count_encounters(["n1"]) == 1
-            await cluster.disks.mend_disk("n1")
+            await cluster.disks.repair_disk("n1")
         assert cluster.log_tail("n1").splitlines() == list(failures.values())
 
     with_server(test)

@@ -1,4 +1,4 @@
-"""An etcd cluster that was started by hand is tested with a fault from commands, which is lifted however a run ends."""
+"""An etcd cluster that was started by hand is tested with a fault from commands, which is healed however a run ends."""
 
 import asyncio
 import json
@@ -120,12 +120,12 @@ def test_it_is_valid_under_a_fault_from_commands_and_lost_answers(cluster):
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["Ctrl-C", "SIGTERM"])
-def test_the_fault_is_lifted_after_a_signal(cluster, number):
+def test_the_fault_is_healed_after_a_signal(cluster, number):
     cluster.end_run_during_the_fault(number)
     assert not cluster.is_suspended()
 
 
-def test_the_next_run_lifts_the_fault_after_kill_9(cluster):
+def test_the_next_run_heals_the_fault_after_kill_9(cluster):
     cluster.end_run_during_the_fault(signal.SIGKILL)
     assert cluster.is_suspended()
     with cluster.start_run('[[faults]]\nkind = "client-delay"\n', time_limit_s=1) as run:
@@ -133,8 +133,8 @@ def test_the_next_run_lifts_the_fault_after_kill_9(cluster):
     assert not cluster.is_suspended()
 
 
-def test_a_campaign_ends_when_a_fault_cannot_be_lifted(cluster, tmp_path):
-    plan = '[own_faults.mark]\ninject = "echo >>injected"\nlift = "false"\n[[faults]]\nkind = "mark"\n'
+def test_a_campaign_ends_when_a_fault_cannot_be_healed(cluster, tmp_path):
+    plan = '[own_faults.mark]\ninject = "echo >>injected"\nheal = "false"\n[[faults]]\nkind = "mark"\n'
     (tmp_path / "plan.toml").write_text(plan)
     command = [*SPLITBRAIN, "run", "etcd", "plan.toml", "--on", "running", "--addresses", cluster.addresses]
     command += ["--runs", "3", "--time-limit", "1", "--store", "store"]
@@ -147,7 +147,7 @@ def test_a_campaign_ends_when_a_fault_cannot_be_lifted(cluster, tmp_path):
     assert len(list(tmp_path.glob("store/etcd*/2*"))) == 1
 
 
-def test_cleanup_lifts_the_fault_after_kill_9(cluster):
+def test_cleanup_heals_the_fault_after_kill_9(cluster):
     cluster.end_run_during_the_fault(signal.SIGKILL)
     assert cluster.is_suspended()
     command = [*SPLITBRAIN, "cleanup", "--on", "running"]
