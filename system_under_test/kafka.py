@@ -270,7 +270,7 @@ class Kafka(sb.System):
             raise PlanError(f"--min-insync-replicas {replicas} needs at least as many nodes, not {plan.nodes}.")
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
-        class_path = self.own_build.class_path if self.own_build else CLASS_PATH
+        class_path = self.custom_build.class_path if self.custom_build else CLASS_PATH
         java = [
             *JAVA,
             "-cp",
@@ -312,7 +312,7 @@ class Kafka(sb.System):
         image = identity.get("image", "")
         is_official = image == self.image.format(version=self.version)
         is_ours = image.startswith(f"splitbrain-{self.name}:")
-        if (is_official or is_ours) and not self.own_build:
+        if (is_official or is_ours) and not self.custom_build:
             identity["version"] = self.version
         return identity
 

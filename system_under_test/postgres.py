@@ -404,7 +404,7 @@ class Postgres(PostgresClients):
     async def find_major_version(self, node: sb.Node) -> int:
         """Return the first number of the server's version. Only a user's own build has to be asked."""
         version = self.version
-        if self.own_build:
+        if self.custom_build:
             version = await node.run("postgres", "--version", timeout_s=60)
         return parse_version(version)[0]
 

@@ -256,7 +256,7 @@ class ZooKeeper(sb.KeyValue):
         if not node.has_data:
             before.append(["cp", f"{node.files}/myid", node.data])
             before.append(["sync", f"{node.data}/myid", node.data])
-        class_path = self.own_build.class_path if self.own_build else CLASS_PATH
+        class_path = self.custom_build.class_path if self.custom_build else CLASS_PATH
         java = ["java", *SMALL_JVM, f"-Djdk.net.hosts.file={node.files}/hosts", "-cp", ":".join(class_path)]
         java.append(f"-Dlogback.configurationFile={node.files}/logback.xml")
         return sb.Start(command=[*java, MAIN_CLASS, f"{node.files}/zoo.cfg"], files=files, before=before)

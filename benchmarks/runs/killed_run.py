@@ -59,7 +59,7 @@ kind = "{fault}"
 at_s = {at_s}
 duration_s = {duration_s}
 
-[own_faults.custom]
+[custom_faults.custom]
 inject = "touch custom.active; sleep 0.3"
 heal = "sleep 0.3; rm -f custom.active"
 """

@@ -24,7 +24,7 @@ from splitbrain.base import registry
 from splitbrain.harness.environments.docker.containers import OWNER_LABEL
 from splitbrain.harness.environments.docker.engine import connect
 
-NOT_PRODUCTS = ("leader-follower", "own")
+NOT_PRODUCTS = ("leader-follower", "custom")
 VERDICTS = ("valid", "violation")
 SAMPLE_S = 3.0
 MIB = 1 << 20

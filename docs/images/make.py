@@ -25,7 +25,7 @@ DRAWING_MS = 1000  # the page's scripts draw the timeline after it has loaded
 
 SERVER = "python3 examples/any-language/store.py {node} {port} {peers} {data}"
 CLIENT = "python3 examples/any-language/client.py"
-OWN_SERVER = f"--server '{SERVER}' --client '{CLIENT}'"
+CUSTOM_SERVER = f"--server '{SERVER}' --client '{CLIENT}'"
 
 
 def run_splitbrain(arguments: str, directory: Path, *, exit_code: int, is_fixed: bool = False) -> None:
@@ -73,19 +73,19 @@ def picture_etcd(directory: Path) -> None:
 
 def picture_server(directory: Path) -> None:
     """The example store without faults."""
-    run_splitbrain(f"run {OWN_SERVER} --nemesis none --time-limit 5", directory, exit_code=0)
+    run_splitbrain(f"run {CUSTOM_SERVER} --nemesis none --time-limit 5", directory, exit_code=0)
     photograph(directory / "store/latest/report.html", "your-server", height=450)
 
 
 def picture_hunt(directory: Path) -> None:
     """A hunt that finds the bug of the example store."""
-    run_splitbrain(f"hunt {OWN_SERVER} --check linearizability,durability", directory, exit_code=1)
+    run_splitbrain(f"hunt {CUSTOM_SERVER} --check linearizability,durability", directory, exit_code=1)
     photograph(directory / "store/hunt/latest/hunt.html", "hunt", height=765)
 
 
 def picture_nightly(directory: Path) -> None:
     """A night without that bug, and then one with it."""
-    night = "nightly examples/nightly-own-server.toml --store nightly-store"
+    night = "nightly examples/nightly-custom-server.toml --store nightly-store"
     run_splitbrain(night, directory, exit_code=0, is_fixed=True)
     run_splitbrain(night, directory, exit_code=1)
     photograph(directory / "nightly-store/nights/latest.html", "nightly", height=668)

@@ -150,7 +150,7 @@ def _read_exact_plan(run: Run, plan: Plan) -> Plan:
     if environment_traits(plan.on).attaches and not set(exact.nemesis) <= set(plan.nemesis):
         raise UsageError(f"{run.path}: exact.json has fault types that plan.json does not have.")
     return msgspec.structs.replace(
-        exact, system=plan.system, on=plan.on, options=plan.options, own_faults=plan.own_faults
+        exact, system=plan.system, on=plan.on, options=plan.options, custom_faults=plan.custom_faults
     )
 
 

@@ -16,7 +16,7 @@ from splitbrain.harness.campaigns.options import add_campaign_options
 from splitbrain.harness.clients.programs import CHECK_CLIENT, CLIENT
 from splitbrain.harness.faults import targets
 from splitbrain.harness.faults.shapes import SHAPES
-from splitbrain.harness.products.own_server import OwnServer
+from splitbrain.harness.products.custom_server import CustomServer
 from splitbrain.harness.runs.default_faults import names_faults
 from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import Selection, find_environments_with
@@ -81,7 +81,7 @@ def build_parser(selection: Selection, defaults: Plan) -> Parser:
             arguments.add_options(parser, f"options of {owner}", _apply_defaults(options, defaults))
         except argparse.ArgumentError as error:
             raise PlanError(f"The option {error.argument_name} of {owner} is taken: give it another name.") from error
-    _add_own_server(parser)
+    _add_custom_server(parser)
     return parser
 
 
@@ -210,10 +210,10 @@ def _apply_defaults(options: Sequence[Option], defaults: Plan) -> list[Option]:
     return updated
 
 
-def _add_own_server(parser: Parser) -> None:
-    """Add the options of the system `own` if another system is chosen: the help lists them, but they are refused."""
+def _add_custom_server(parser: Parser) -> None:
+    """Add the options of the system `custom` if another system is chosen: the help lists them, but they are refused."""
     group = parser.add_argument_group("your own server, in any language (docs/how-to/test-your-system.md)")
-    for option in (CLIENT, CHECK_CLIENT, *OwnServer.options):
+    for option in (CLIENT, CHECK_CLIENT, *CustomServer.options):
         if parser.find_option(format_flag(option.name)) is None:
             metavar = type(option.default).__name__.upper()
             group.add_argument(format_flag(option.name), action=_NeedsOwnServer, metavar=metavar, help=option.help)
@@ -276,7 +276,7 @@ def print_short_help(parser: Parser, selection: Selection) -> None:
 
     The options of the user's own server are how one describes it, so all of them are shown.
     """
-    is_own = isinstance(selection.system, OwnServer)
+    is_own = isinstance(selection.system, CustomServer)
     lines = [f"usage: {USAGE}", "", *EXAMPLES.splitlines()]
     for title, options in COMMON.items():
         lines += ["", f"{title}:"]
@@ -308,15 +308,15 @@ def print_short_help(parser: Parser, selection: Selection) -> None:
 
 
 def _format_option(parser: Parser, option: str, *, is_own: bool = False) -> list[str]:
-    """The lines of one option. `is_own` is true for `run own --help`, which explains --server in full."""
+    """The lines of one option. `is_own` is true for `run custom --help`, which explains --server in full."""
     action = parser.find_option(option)
     assert action is not None, option
     label = ", ".join(action.option_strings)
     text = (action.help or "").replace("%%", "%")
-    if option in _OWN_SERVER_HELP:
+    if option in _CUSTOM_SERVER_HELP:
         label += " URL|CMD" if option == "--client" else " CMD"
         if not is_own:
-            text = _OWN_SERVER_HELP[option]
+            text = _CUSTOM_SERVER_HELP[option]
     elif action.choices and len(f"  {label} {'|'.join(action.choices)}") > WIDTH:
         label += " VALUE"
         text = f"{', '.join(action.choices)}: {text}"
@@ -333,8 +333,8 @@ def _format_option(parser: Parser, option: str, *, is_own: bool = False) -> list
     return [row.replace("\0", " ") for row in rows]
 
 
-_OWN_SERVER_HELP: Final = {
-    "--server": "starts a node of your own server; see `run own --help`. Fills in {node} {host} {port} {peers} {data}",
+_CUSTOM_SERVER_HELP: Final = {
+    "--server": "starts a node of your own server; see `run custom --help`. Fills in {node} {host} {port} {peers} {data}",
     "--client": "a URL such as redis://{host}:{port}, or your program",
 }
 """What the short help says about the options for the user's own server."""

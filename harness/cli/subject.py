@@ -15,7 +15,7 @@ from typing import Final, NoReturn
 
 from splitbrain.base import registry, system_files
 from splitbrain.base.errors import UsageError
-from splitbrain.interfaces.own_build import make_absolute
+from splitbrain.interfaces.custom_build import make_absolute
 
 NICKNAMES: Final = {"k8s": "kubernetes", "mongo": "mongodb", "pg": "postgres", "zk": "zookeeper"}
 SWITCHES: Final = frozenset(

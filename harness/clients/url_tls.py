@@ -85,7 +85,7 @@ def check_tls_mode(mode: TlsMode, given: Mapping[str, str], known: Mapping[str, 
         if name in known and mode not in known[name].choices.get(value, known[name].modes):
             raise PlanError(
                 f"--client: {name} contradicts the rest of the URL, which selects {mode.value}."
-                ' See "TLS" in docs/reference/own-server.md.'
+                ' See "TLS" in docs/reference/custom-server.md.'
             )
 
 

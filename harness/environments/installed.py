@@ -44,6 +44,6 @@ def list_executables(starts: Iterable[Start]) -> list[str]:
 
 def describe_missing(system: System, executable: str, machine: str) -> str:
     """The error message for a machine that lacks one of a system's executables."""
-    if system.own_build and executable == system.executables[0]:
-        return f"{system.own_build.describe_lack(system.name, executable)} on {machine}."
+    if system.custom_build and executable == system.executables[0]:
+        return f"{system.custom_build.describe_lack(system.name, executable)} on {machine}."
     return f"{system.name} needs `{executable}`, which is not installed on {machine}: install it there."

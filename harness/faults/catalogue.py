@@ -96,8 +96,8 @@ def validate_names(plan: Plan) -> None:
         PlanError: A name is unknown. The message suggests the closest one.
     """
     for name in plan.nemesis:
-        if find_fault(name).is_own and name not in plan.list_own_faults():
-            raise PlanError(f"There is no fault {name!r} in this plan's own_faults.")
+        if find_fault(name).is_own and name not in plan.list_custom_faults():
+            raise PlanError(f"There is no fault {name!r} in this plan's custom_faults.")
     if plan.partition not in SHAPES:
         raise PlanError(f"There is no partition shape {plan.partition!r}.{suggest_name(plan.partition, SHAPES)}")
     validate(plan.target, plan.node_names())

@@ -101,9 +101,9 @@ def with_nodes_for_services(plan: Plan) -> Plan:
     plan = replace(plan, target=_expand_target(plan.target, plan))
     if plan.faults:
         plan = replace(plan, faults=tuple(aim_at_nodes(fault, plan) for fault in plan.faults))
-    if own_faults := plan.list_own_faults():
-        aimed = {name: replace(own, target=_expand_target(own.target, plan)) for name, own in own_faults.items()}
-        plan = replace(plan, own_faults=aimed)
+    if custom_faults := plan.list_custom_faults():
+        aimed = {name: replace(own, target=_expand_target(own.target, plan)) for name, own in custom_faults.items()}
+        plan = replace(plan, custom_faults=aimed)
     return plan
 
 

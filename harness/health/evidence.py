@@ -320,9 +320,9 @@ def _need_unrefuted_faults(run: RecordedRun) -> Iterator[Gap]:
     detail = first.refutation
     if len(refuted) > 1:
         detail += f" The same holds for {format_count(len(refuted) - 1, 'more fault')}."
-    if first.kind in run.plan.list_own_faults():
+    if first.kind in run.plan.list_custom_faults():
         advice = (
-            f"Check own_faults.{first.kind}: `inject` must do what its `effect` says,"
+            f"Check custom_faults.{first.kind}: `inject` must do what its `effect` says,"
             " and `prove` must succeed only while that lasts."
         )
     elif first.facts.hits_network:

@@ -49,7 +49,7 @@ _DETECTORS: Final = (
     r"\.(?:[ch]|cc|hh|[chi]pp|cxx|inc|tcc):\d+(?::\d+)?: runtime error: ",  # UndefinedBehaviorSanitizer
 )
 _CRASH_SIGNAL: Final = "(?:Aborted|Segmentation fault|Bus error|Illegal instruction|Floating point exception)"
-"""Not "Killed" or "Terminated", which is what a shell says after our own faults."""
+"""Not "Killed" or "Terminated", which is what a shell says after our custom faults."""
 _DEAD_PYTHON_THREAD: Final = r'^Exception in thread [^"].*:\s*$'
 _CRASHES: Final = (
     r"\bpanic: runtime error: ",  # Go

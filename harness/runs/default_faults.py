@@ -2,7 +2,7 @@
 
 A default run cuts the leader off, kills it and pauses it. It sets clocks where the environment can, and cuts the power
 if that is possible and the system is meant to survive it. A system that keeps no data loses only one node at a time.
-Where the servers are out of reach, it disturbs the connections of the clients. A plan with own faults gets those.
+Where the servers are out of reach, it disturbs the connections of the clients. A plan with custom faults gets those.
 """
 
 from __future__ import annotations
@@ -53,9 +53,9 @@ def drop_unasked_kills(test: ResolvedTest, kinds: Collection[str], fields: Colle
 
     Outside scenarios they can hit all nodes at once. They stay if the user's `fields` name faults or a target.
     """
-    is_own_server = test.plan.system == "own" and bool(test.plan.options.get("server"))
+    is_custom_server = test.plan.system == "custom" and bool(test.plan.options.get("server"))
     is_asked = any(name in fields for name in ("nemesis", "target", "faults", "scenarios"))
-    if not is_own_server or is_asked or may_kill_all(test):
+    if not is_custom_server or is_asked or may_kill_all(test):
         return tuple(kinds)
     return tuple(kind for kind in kinds if not find_fault(kind).facts.crashes)
 
@@ -68,8 +68,8 @@ def choose_other_kinds(test: ResolvedTest, fields: Collection[str], offered: Set
     """
     if any(name in fields for name in ("nemesis", "faults", "scenarios")):
         return ()
-    if own_faults := test.plan.list_own_faults():
-        return tuple(own_faults)
+    if custom_faults := test.plan.list_custom_faults():
+        return tuple(custom_faults)
     return CLIENT_KINDS if offered == {CLIENTS} and not test.system.why_no_proxy else ()
 
 

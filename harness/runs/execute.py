@@ -33,12 +33,12 @@ from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.runs.client_logs import logging_to
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.cpu_limit import choose_limit_s, discard_quietly, limit_cpu_time
+from splitbrain.harness.runs.custom_faults import declare_custom_faults
 from splitbrain.harness.runs.driver import Driver, PlanDriver
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.monitors.catalogue import choose_monitors
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.own_faults import declare_own_faults
 from splitbrain.harness.runs.read_back import read_and_judge, result_of_failure
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.set_up import UnreachableClockError
@@ -80,7 +80,7 @@ def execute(
     """
     directory.mkdir(parents=True, exist_ok=True)
     run = Run(directory)
-    declare_own_faults(test.plan)  # another plan of this process may use the same names
+    declare_custom_faults(test.plan)  # another plan of this process may use the same names
     if test.plan.nemesis:
         run.write(FAULTS_FILE, encode_facts(list_facts(test.plan)))
     environment = test.build_environment()

@@ -190,7 +190,7 @@ def _build_table(plan: Plan, names: Sequence[str]) -> PromiseTable:
 def _may_hold_only_copy_in_memory(plan: Plan, guarantees: Sequence[str]) -> bool:
     """Whether one node of the user's may be alone with the data, and nothing says that they outlast its process."""
     is_single_server = plan.nodes == 1 and plan.on != "running"  # there, nothing is killed
-    is_alone = plan.system == "own" and (is_single_server or plan.has_roles)
+    is_alone = plan.system == "custom" and (is_single_server or plan.has_roles)
     rules_out_loss = not {EVENTUAL, AT_LEAST_ONCE, EXACTLY_ONCE}.isdisjoint(guarantees)
     return is_alone and not rules_out_loss and not uses_data_directory(plan)
 

@@ -23,11 +23,11 @@ FROM_FILE: Final = "splitbrain run plan.json"
 def repeat_command(plan: Plan) -> str:
     """Return the command that runs a plan again. It names only what differs from the defaults.
 
-    A plan with own faults, listed faults or operations, or an option of several lines doesn't fit on a command line.
+    A plan with custom faults, listed faults or operations, or an option of several lines doesn't fit on a command line.
     It is run from its file, in the run's directory: see `add_directory`.
     """
     is_printable = all(str(value).isprintable() for value in plan.options.values())
-    if plan.faults is not None or plan.operations is not None or plan.list_own_faults() or not is_printable:
+    if plan.faults is not None or plan.operations is not None or plan.list_custom_faults() or not is_printable:
         return FROM_FILE
     if plan.system.startswith("-"):
         return FROM_FILE  # on a command line, the name from a stranger's plan would be an option, such as --plugin

@@ -32,9 +32,10 @@ from splitbrain.harness.faults.catalogue import (
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs, check_targets
 from splitbrain.harness.faults.targets import with_nodes_for_services
 from splitbrain.harness.judging import suites
-from splitbrain.harness.products.own_server import OwnServer
+from splitbrain.harness.products.custom_server import CustomServer
 from splitbrain.harness.products.placeholders import refuse_in_client
 from splitbrain.harness.runs import promises
+from splitbrain.harness.runs.custom_faults import check_custom_faults, declare_custom_faults
 from splitbrain.harness.runs.default_faults import (
     NEEDED,
     choose_other_kinds,
@@ -42,7 +43,6 @@ from splitbrain.harness.runs.default_faults import (
     names_faults,
     with_default_faults,
 )
-from splitbrain.harness.runs.own_faults import check_own_faults, declare_own_faults
 from splitbrain.harness.runs.plan_secrets import register_ambient_secrets, register_secrets
 from splitbrain.harness.runs.upgrade import check_upgrade
 from splitbrain.interfaces import lifecycle
@@ -175,7 +175,7 @@ def resolve(
     """
     selection = select(plan, system=system, workload=workload)
     complete_plan = _complete_plan(selection, nodes_are_set=isinstance(plan, Plan) or "nodes" in plan)
-    declare_own_faults(complete_plan)
+    declare_custom_faults(complete_plan)
     if isinstance(plan, Plan):
         # Campaigns pass whole plans. Their scenarios are defaults or were drawn by a hunt, so no user asked for them.
         may_skip_clocks = bool(plan.scenarios)
@@ -214,7 +214,7 @@ def resolve_stored(run: Run) -> Test:
         PlanError: Its workload or one of its checkers is not installed.
     """
     plan = run.plan()
-    declare_own_faults(plan)
+    declare_custom_faults(plan)
     workload = registry.load("workloads", plan.workload)
     return Test(
         plan=plan,
@@ -284,7 +284,7 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
     environment = find_environment(plan.on)
 
     system_options = tuple(system.options)
-    if isinstance(system, OwnServer) or CLIENT.name in plan.options:
+    if isinstance(system, CustomServer) or CLIENT.name in plan.options:
         system_options = (*system_options, CLIENT, CHECK_CLIENT)
     if url_clients := find_url_clients(plan.options):
         listed = {option.name for option in system_options}
@@ -309,7 +309,7 @@ def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, 
     options = given.options
     if url_clients := find_url_clients(options):
         defaults |= url_clients.defaults
-        if url_clients.url.is_fixed and isinstance(system, OwnServer) and not options.get("server"):
+        if url_clients.url.is_fixed and isinstance(system, CustomServer) and not options.get("server"):
             defaults["on"] = "running"
     if not isinstance(system, Simulated):
         defaults.setdefault("on", "docker")
@@ -332,7 +332,7 @@ def _with_addresses_of_url(plan: Plan, clients: UrlClients, environment: Environ
     implied: dict[str, Setting] = {}
     if clients.url.is_fixed and any(option.name == "addresses" for option in environment.options):
         implied["addresses"] = clients.list_fixed_addresses()
-    elif plan.system == OwnServer.name and host == "{host}" and port.isdecimal():
+    elif plan.system == CustomServer.name and host == "{host}" and port.isdecimal():
         implied["server_port"] = int(port)
     missing = {name: value for name, value in implied.items() if not plan.options.get(name)}
     return msgspec.structs.replace(plan, options={**plan.options, **missing})
@@ -351,7 +351,7 @@ def _choose_system(fields: Fields) -> str:
     plan = build_plan(fields)
     has_commands = CLIENT.name in plan.options or "server" in plan.options
     if "system" not in fields and (has_commands or environment_traits(plan.on).attaches):
-        return OwnServer.name
+        return CustomServer.name
     return plan.system
 
 
@@ -430,7 +430,7 @@ def _with_node_count(plan: Plan, kind: EnvironmentKind, *, nodes_are_set: bool) 
 def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
     """Return the system with the plan's lifecycle, and with its `--server` and `--client` commands if it has any."""
     system = system.with_lifecycle(plan.options)
-    if isinstance(system, OwnServer):
+    if isinstance(system, CustomServer):
         system = system.with_plan(plan, needs_client=bool(workload.operations))
     if url_clients := find_url_clients(plan.options):
         return with_url_clients(system, url_clients, plan)
@@ -477,7 +477,7 @@ def _check_passwords(plan: Plan) -> None:
     """Refuse a plan or a command that was copied from a stored run, where its passwords are masked."""
     if any(passwords.MASK in command for command in plan.list_fault_commands()):
         raise PlanError(
-            f"A password in own_faults is masked as {passwords.MASK}, since no run stores one."
+            f"A password in custom_faults is masked as {passwords.MASK}, since no run stores one."
             " Write it into the plan again, or use a variable such as $DB_PASSWORD."
         )
     for name, value in plan.options.items():
@@ -541,7 +541,7 @@ def _check_fit(test: Test) -> None:
         suites.require_fit(test.checkers, workload.header(plan).model, workload.operations)
     test.system.check_plan(plan)
     check_programs(plan, test.system)
-    check_own_faults(plan, test.system)
+    check_custom_faults(plan, test.system)
     validate_names(plan)
     check_targets(plan, workload.operations)
 
@@ -576,7 +576,7 @@ def _suggest_options(test: Test) -> str:
     """Return a sentence with the options that would let this test run on this machine; "" if there are none."""
     current = test.plan.on
     others = [on for on, kind in all_environments().items() if on != current and not kind.attaches]
-    if test.environment.attaches and isinstance(test.system, OwnServer):
+    if test.environment.attaches and isinstance(test.system, CustomServer):
         others = []  # nothing says how these servers start
     # A default run needs only some of its faults. It leaves out the others where the environment lacks them.
     kinds = NEEDED if test.plan.scenarios else test.plan.nemesis

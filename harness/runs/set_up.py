@@ -153,7 +153,7 @@ class SetUp:
         plan = self.test.plan
         sentences = []
         if not self.test.environment.is_simulated:
-            sentences += describe_blind_spots(self.environment, plan.options, plan.list_own_faults())
+            sentences += describe_blind_spots(self.environment, plan.options, plan.list_custom_faults())
         if why_no_clocks:
             sentences.append(describe_blind_spot("clocks", why_no_clocks))
         if unsupported := find_unsupported_operations(self.test):

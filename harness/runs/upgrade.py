@@ -24,14 +24,14 @@ from typing import Final
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.products.own_server import CANNOT_RUN, OwnServer
+from splitbrain.harness.products.custom_server import CANNOT_RUN, CustomServer
 from splitbrain.harness.runs.promises import ResolvedTest, may_kill_all
 from splitbrain.history.circumstances import LEADER
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.servers import ServerExit
 from splitbrain.history.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgrade_event
+from splitbrain.interfaces.custom_build import names_directory
 from splitbrain.interfaces.environment_kind import environment_traits
-from splitbrain.interfaces.own_build import names_directory
 from splitbrain.interfaces.protocols import Cluster, MayMissPrograms, StopsProcesses
 from splitbrain.interfaces.system import System
 from splitbrain.interfaces.upgrades import is_version
@@ -60,7 +60,7 @@ def check_upgrade(test: ResolvedTest) -> None:
         return
     option = format_flag(plan.upgrade_options[0])
     version = str(plan.options.get("upgrade_to", ""))
-    is_own = isinstance(test.system, OwnServer)
+    is_own = isinstance(test.system, CustomServer)
     environment = environment_traits(plan.on)
     if environment.attaches or environment.is_simulated:
         raise PlanError(f"{option} replaces real servers that splitbrain has started, which --on {plan.on} does not.")
@@ -71,7 +71,7 @@ def check_upgrade(test: ResolvedTest) -> None:
             "An upgrade restarts servers during faults, which one that keeps no data need not survive:"
             " give --server the directory {data}, or choose the faults with --nemesis."
         )
-    if test.system.own_build or names_directory(version):
+    if test.system.custom_build or names_directory(version):
         raise PlanError(f"{option} takes no directory: put your build in an image, for --image or --upgrade-image.")
     if not version:
         return
@@ -271,7 +271,7 @@ class RollingUpgrade:
             SetupError: The shell could not run the user's second command. No server is to blame for that.
         """
         exits = self._list_new_exits(node)
-        if exits and exits[0].code in CANNOT_RUN and isinstance(self._system, OwnServer):
+        if exits and exits[0].code in CANNOT_RUN and isinstance(self._system, CustomServer):
             for server_exit in exits:
                 server_exit.is_normal = True
             raise SetupError(f"The new version cannot be run on {node}: {exits[0].last_lines}.")

@@ -494,7 +494,7 @@ class _ReportWriter:
             yield from label("", sanitize(f"then {upgrade}"), max_lines=2)
         for field, subject in (("fall_back", "This"), ("upgrade_fall_back", "The second")):
             if field in product:
-                note = f"{subject} is our own build, because {sanitize(product[field])}."
+                note = f"{subject} is our custom build, because {sanitize(product[field])}."
                 yield from label("image", note, "yellow", max_lines=3)
 
     # ── what to do next ──────────────────────────────────────────────────────────────────────────────────────────────

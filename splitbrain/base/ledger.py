@@ -39,7 +39,7 @@ from splitbrain.base.errors import InfrastructureError, SplitbrainError, UndoErr
 UNDO_FUNCTIONS: Final = {
     "paused container": "splitbrain.harness.environments.compose.undo:resume_container",
     "stopped container": "splitbrain.harness.environments.compose.undo:start_container",
-    "fault": "splitbrain.harness.runs.own_faults:heal_fault",
+    "fault": "splitbrain.harness.runs.custom_faults:heal_fault",
     "firewall rules": "splitbrain.harness.environments.compose.undo:remove_rules",
     "test data": "splitbrain.harness.runs.leftover_data:remove_test_data",
     "link": "splitbrain.base.host_resources:remove_link",

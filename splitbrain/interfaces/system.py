@@ -5,9 +5,9 @@
         ports = {"client": 2379, "peer": 2380}
         ...
 
-Products, own servers, the practice store and simulated systems all inherit from `System`. A product inherits through a
-family (`KeyValue`, `Sql`), which provides its client. The base class waits until the cluster serves, finds the leader,
-and chooses a version.
+Products, custom servers, the practice store and simulated systems all inherit from `System`. A product inherits through
+a family (`KeyValue`, `Sql`), which provides its client. The base class waits until the cluster serves, finds the
+leader, and chooses a version.
 
 `start`, `status`, `form` and `prepare` may be coroutines or plain functions. Plain functions run on a thread and may
 block.
@@ -30,8 +30,8 @@ from splitbrain.base.blocking_calls import call
 from splitbrain.base.errors import PlanError, SetupError, suggest_name
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.servers import SERVER
+from splitbrain.interfaces.custom_build import CustomBuild, names_directory
 from splitbrain.interfaces.lifecycle import Lifecycle
-from splitbrain.interfaces.own_build import OwnBuild, names_directory
 from splitbrain.interfaces.product_protocol import (
     Digest,
     Members,
@@ -140,8 +140,8 @@ class System:
         defaults: Fields of a plan for which the usual default does not suit this system, such as the workload.
             The usual environment is the simulation if the system has `program`, and else docker.
         requested_version: What the user wrote after "@"; "" if nothing, or a directory.
-        own_build: The directory that the user wrote after "@", if any. `search_path` and `executables` then lead there,
-            so only a product that starts from jars has to look at this.
+        custom_build: The directory that the user wrote after "@", if any. `search_path` and `executables` then lead
+            there, so only a product that starts from jars has to look at this.
         given_clients: The clients that `--client` has put in the place of its own; None if there are none.
     """
 
@@ -181,7 +181,7 @@ class System:
     nodes: int = 3
     defaults: Mapping[str, Any] = EMPTY
     requested_version: str = ""
-    own_build: OwnBuild | None = None
+    custom_build: CustomBuild | None = None
     given_clients: GivenClients | None = None
 
     # ── what a system implements ─────────────────────────────────────────────────────────────────────────────────────
@@ -328,7 +328,7 @@ class System:
         if not self.versions and not self.image:
             raise PlanError(f"The system {self.name!r} has no versions to choose from.")
         if names_directory(version):
-            return self._at_own_build(OwnBuild(Path(version).absolute()))
+            return self._at_custom_build(CustomBuild(Path(version).absolute()))
         if version not in self.versions:
             version = re.sub(r"^v(?=\d)", "", version)
         known = [name for name in self.versions if name == version or name.startswith(f"{version}.")]
@@ -570,10 +570,10 @@ class System:
 
     # ── helpers ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _at_own_build(self, build: OwnBuild) -> Self:
+    def _at_custom_build(self, build: CustomBuild) -> Self:
         """Return a copy that runs a build. Its `version` only chooses the image that the build is copied into."""
         chosen = copy.copy(self)
-        chosen.own_build = build
+        chosen.custom_build = build
         chosen.requested_version = ""
         chosen.search_path = (*build.search_path, *self.search_path)
         chosen.executables = build.locate(self.name, self.executables)

@@ -70,8 +70,8 @@ class Service(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=T
     is_hit: bool
 
 
-class OwnFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True, omit_defaults=True):
-    """A fault type that shell commands inject and heal (`runs/own_faults.py`).
+class CustomFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True, omit_defaults=True):
+    """A fault type that shell commands inject and heal (`runs/custom_faults.py`).
 
     Attributes:
         inject, heal: The commands. They run on this machine, and may have placeholders such as {node}.
@@ -93,7 +93,7 @@ class OwnFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
         """Return its commands by the name of their field."""
         return {"inject": self.inject, "heal": self.heal, "prove": self.prove}
 
-    def masked(self) -> OwnFault:
+    def masked(self) -> CustomFault:
         """Return it with the passwords in its commands masked."""
         masked_commands = {field: passwords.mask(command) for field, command in self.list_commands().items()}
         return msgspec.structs.replace(self, **masked_commands)
@@ -128,7 +128,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         level: The isolation level at which transactions are checked. `resolve` derives it from `check`, or else from
             the system's guarantee table. Empty for strict serializability.
         faults: An explicit list of faults, instead of random ones. It overwrites `nemesis` with their kinds.
-        own_faults: Fault types that the user's commands inject, by name. Unset, it is no part of the digest.
+        custom_faults: Fault types that the user's commands inject, by name. Unset, it is no part of the digest.
         operations: An explicit list of client operations, including final reads, instead of the workload's.
         stop_on_violation: Whether the main phase ends when a checker finds a violation in the history so far.
         watch_files: Whether to count the servers' file calls by phase, even without crash points.
@@ -159,7 +159,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     check: tuple[str, ...] = ()
     level: str = ""
     faults: tuple[PlannedFault, ...] | None = None
-    own_faults: dict[str, OwnFault] | msgspec.UnsetType = msgspec.UNSET
+    custom_faults: dict[str, CustomFault] | msgspec.UnsetType = msgspec.UNSET
     operations: tuple[PlannedOp, ...] | None = None
     stop_on_violation: bool = False
     watch_files: bool = False
@@ -185,13 +185,13 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         """The options with which it asks for a rolling upgrade; () if it asks for none."""
         return tuple(name for name in UPGRADE_OPTIONS if self.options.get(name))
 
-    def list_own_faults(self) -> dict[str, OwnFault]:
-        """Return `own_faults`; {} if it is unset."""
-        return {} if self.own_faults is msgspec.UNSET else self.own_faults
+    def list_custom_faults(self) -> dict[str, CustomFault]:
+        """Return `custom_faults`; {} if it is unset."""
+        return {} if self.custom_faults is msgspec.UNSET else self.custom_faults
 
     def list_fault_commands(self) -> list[str]:
         """Return the commands of all its own faults."""
-        return [command for own in self.list_own_faults().values() for command in own.list_commands().values()]
+        return [command for own in self.list_custom_faults().values() for command in own.list_commands().values()]
 
     def find_fault_passwords(self) -> list[str]:
         """Return the passwords in these commands."""
@@ -241,8 +241,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         if masked_options:
             plan = msgspec.structs.replace(plan, options=self.options | masked_options)
         if self.find_fault_passwords():
-            own_faults = {name: own.masked() for name, own in self.list_own_faults().items()}
-            plan = msgspec.structs.replace(plan, own_faults=own_faults)
+            custom_faults = {name: own.masked() for name, own in self.list_custom_faults().items()}
+            plan = msgspec.structs.replace(plan, custom_faults=custom_faults)
         return plan
 
     def to_json(self) -> bytes:
@@ -359,12 +359,14 @@ def _describe_error(error: str) -> str:
         if actual == "str" and re.fullmatch(r"faults(\[\d+\])?", field):  # as in `--nemesis kill`
             return "the field 'faults' lists single faults with their times. Name fault types in 'nemesis'."
         return f"the field {field!r} must be {expected}, not {actual}."
-    own_field = re.fullmatch(r"Object (contains unknown|missing required) field `(.+?)` - at `\$\.own_faults.*`", error)
+    own_field = re.fullmatch(
+        r"Object (contains unknown|missing required) field `(.+?)` - at `\$\.custom_faults.*`", error
+    )
     if own_field is not None:
         problem, field = own_field.groups()
         if problem == "missing required":
-            return f"each fault in 'own_faults' needs the command {field!r}."
-        return f"a fault in 'own_faults' has no field {field!r}.{suggest_name(field, OwnFault.__struct_fields__)}"
+            return f"each fault in 'custom_faults' needs the command {field!r}."
+        return f"a fault in 'custom_faults' has no field {field!r}.{suggest_name(field, CustomFault.__struct_fields__)}"
     unknown_field = re.fullmatch(r"Object contains unknown field `(.+?)`(?: - at `\$\.(thresholds)`)?", error)
     if unknown_field is not None:
         field, is_in_thresholds = unknown_field.groups()

@@ -65,7 +65,7 @@ from splitbrain.verdicts.hunt import (
 from splitbrain.verdicts.verdict import FAILED, are_enough_decided
 
 DEFAULT_LIMIT_S: Final = 300.0
-OWN_SERVER_JOBS: Final = 2
+CUSTOM_SERVER_JOBS: Final = 2
 """How many rounds of the user's own server run at once from the start, if each node has a directory of its own."""
 JOBS_PER_CORE: Final = 3
 """A round that waits for a recovery or for a stuck replica takes a place, but hardly any CPU time."""
@@ -209,7 +209,7 @@ class Hunt(Campaign):
         if executor is not None or self._is_simulated or shares_nodes or test.system.may_hold_old_data:
             return None
         cores = count_cores()
-        least = min(cores, OWN_SERVER_JOBS) if uses_data_directory(self.swarm.plan) else 1
+        least = min(cores, CUSTOM_SERVER_JOBS) if uses_data_directory(self.swarm.plan) else 1
         return JobRange(least=least, most=min(JOBS_PER_CORE * cores, REAL_JOBS_MAX))
 
     def next_case(self) -> Round | None:

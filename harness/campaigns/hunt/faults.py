@@ -92,7 +92,7 @@ def _find_obstacles(test: Test) -> dict[str, str]:
     of_system = system_faults(test.system)
     lacking = environment.lacking(test.plan.options) if isinstance(environment, Tunable) else {}
     obstacles = {}
-    own_kinds = {name: find_fault(name) for name in test.plan.list_own_faults()}
+    own_kinds = {name: find_fault(name) for name in test.plan.list_custom_faults()}
     for name, kind in (usable_faults() | own_kinds).items():
         if not kind.system_needs <= of_system or find_scenario(name).nodes_min > test.plan.nodes:
             continue

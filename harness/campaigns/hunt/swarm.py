@@ -77,8 +77,8 @@ def _are_faults_tuned(test: Test, fields: Fields) -> bool:
     Most defaults of a system only slow the usual faults down to its pace, which scenarios find by themselves.
     """
     defaults = test.system.defaults
-    has_only_own_faults = all(find_fault(kind).system for kind in test.plan.nemesis)
-    if "faults" in defaults or (has_only_own_faults and not FAULT_TUNING_FIELDS.isdisjoint(defaults)):
+    has_only_custom_faults = all(find_fault(kind).system for kind in test.plan.nemesis)
+    if "faults" in defaults or (has_only_custom_faults and not FAULT_TUNING_FIELDS.isdisjoint(defaults)):
         return True
     return not FAULT_TUNING_FIELDS.isdisjoint(fields)
 
@@ -368,7 +368,9 @@ class Swarm:
 
     def describe_blind_spots(self) -> list[str]:
         """Say which classes of bugs no round can show, and how to change that."""
-        sentences = describe_blind_spots(self.test.build_environment(), self.plan.options, self.plan.list_own_faults())
+        sentences = describe_blind_spots(
+            self.test.build_environment(), self.plan.options, self.plan.list_custom_faults()
+        )
         if self.plan.nodes == 1:
             sentences = [sentence for sentence in sentences if not sentence.startswith(BUGS["net"])]
         if not self._keeps_data:

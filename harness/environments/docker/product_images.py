@@ -36,7 +36,7 @@ from splitbrain.harness.environments.docker.images import (
     pull,
 )
 from splitbrain.harness.environments.server import find_missing
-from splitbrain.interfaces.own_build import OwnBuild
+from splitbrain.interfaces.custom_build import CustomBuild
 from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE, Image
 from splitbrain.interfaces.progress import Tell
 from splitbrain.interfaces.system import Recipe, System
@@ -79,12 +79,12 @@ class ProductImages:
         """
         if reason := why_no_image(product, chosen):
             raise InfrastructureError(f"{reason}.")
-        if product.own_build is None:
+        if product.custom_build is None:
             return self._obtain_release(product, chosen)
         # Recipes are Debians, whereas an official image may lack even the C library that the build needs.
         usual = RECIPE if product.recipe() else ""
         base = self._obtain_release(product, chosen or usual)
-        return self._build_unless_present(product, _add_own_build(base, product.own_build))
+        return self._build_unless_present(product, _add_custom_build(base, product.custom_build))
 
     def _obtain_release(self, product: System, chosen: str) -> Image:
         if chosen not in ("", OFFICIAL, RECIPE):
@@ -107,7 +107,7 @@ class ProductImages:
         # Fall back to the recipe.
         reason = f"{official} cannot be pulled: {problem}"
         # Only the first warning of each template is shown, and an upgrade has two images.
-        LOG.warning("%s", f"Testing our own build of {product.name} {product.version}, because {reason}.")
+        LOG.warning("%s", f"Testing our custom build of {product.name} {product.version}, because {reason}.")
         try:
             return replace(self._build_unless_present(product, recipe), fall_back=reason)
         except InfrastructureError as error:
@@ -165,9 +165,9 @@ def why_no_image(product: System, chosen: str) -> str:
     """Why this value of `--image` cannot work for a product on any machine; "" if it may."""
     if chosen and not IMAGE_NAME.fullmatch(chosen):
         return f"{chosen!r} is not the name of an image, which is NAME or NAME:TAG, with NAME in lower case"
-    if product.own_build and find_missing(product.executables[:1], search_path=()):
-        return product.own_build.describe_lack(product.name, product.executables[0])
-    if product.own_build and (target := product.own_build.find_outside(product.executables[0])):
+    if product.custom_build and find_missing(product.executables[:1], search_path=()):
+        return product.custom_build.describe_lack(product.name, product.executables[0])
+    if product.custom_build and (target := product.custom_build.find_outside(product.executables[0])):
         return (
             f"{product.executables[0]} leads to {target}, which would not be copied into the image; name its directory"
         )
@@ -182,15 +182,15 @@ def why_no_image(product: System, chosen: str) -> str:
 
 def describe_image(product: System, chosen: str) -> str:
     """Say which image `ProductImages.obtain` will take, without asking an engine or a registry."""
-    if product.own_build is None:
+    if product.custom_build is None:
         return _describe_release(product, chosen)
     usual = RECIPE if product.recipe() else ""
-    return f"{product.own_build.directory}, copied into {_describe_release(product, chosen or usual)}"
+    return f"{product.custom_build.directory}, copied into {_describe_release(product, chosen or usual)}"
 
 
-def _add_own_build(base: Image, own_build: OwnBuild) -> Recipe:
+def _add_custom_build(base: Image, custom_build: CustomBuild) -> Recipe:
     """The recipe that copies a build into an image, at the path that it has here: programs often know their path."""
-    directory = own_build.directory
+    directory = custom_build.directory
 
     def fetch(context: Path, _architecture: str) -> None:
         # One archive, because each symbolic link of a build context would become a copy.
@@ -202,7 +202,7 @@ def _add_own_build(base: Image, own_build: OwnBuild) -> Recipe:
     for path in sorted(directory.rglob("*")):
         status = path.lstat()
         state.update(repr((path, status.st_size, status.st_mtime_ns)).encode())
-    search_path = json.dumps(":".join([*own_build.search_path, "$PATH"]), ensure_ascii=False)
+    search_path = json.dumps(":".join([*custom_build.search_path, "$PATH"]), ensure_ascii=False)
     lines = [
         f"# {base.digest} {state.hexdigest()}",
         f"FROM {base.name}",
@@ -220,12 +220,12 @@ def _describe_release(product: System, chosen: str) -> str:
     if chosen not in ("", OFFICIAL, RECIPE):
         return chosen
     official = product.image.format(version=product.version)
-    own_build = f"our own build of {product.name} {product.version}".rstrip()
+    custom_build = f"our custom build of {product.name} {product.version}".rstrip()
     has_recipe = product.recipe() is not None
     if has_recipe and (chosen == RECIPE or not official):
-        return own_build
+        return custom_build
     if has_recipe and chosen != OFFICIAL:
-        return f"{official}, or {own_build} if that cannot be pulled"
+        return f"{official}, or {custom_build} if that cannot be pulled"
     if official:
         return f"{official}, which must be on this machine or in a registry"
     return "none; name one with --image"

@@ -83,7 +83,7 @@ MADE_UP = {
     Path("docs/how-to/writing-a-workload.md"): {"--counters"},
     # The options of the reader's own client and server.
     Path("docs/how-to/test-your-system.md"): {"--password", "--id", "--join", "--raft"},
-    Path("docs/reference/own-server.md"): {"--password", "--cluster", "--join", "--peer", "--seeds", "--voters"},
+    Path("docs/reference/custom-server.md"): {"--password", "--cluster", "--join", "--peer", "--seeds", "--voters"},
     Path("docs/reference/other-formats.md"): {"--consistency-models", "--expected-consistency-model"},  # Jepsen's
 }
 

@@ -22,7 +22,7 @@ from tests.support import ROOT
 
 IN_THE_GATE = ["etcd", "postgres", "redis"]
 """One product that replicates by consensus, one with SQL, and one that runs two programs on each node."""
-NO_PRODUCTS = {"leader-follower", "own"}
+NO_PRODUCTS = {"leader-follower", "custom"}
 PRODUCTS = sorted(entry_points(group="splitbrain.systems").names - NO_PRODUCTS)
 ENTRIES = {entry.product: entry for entry in read_entries() if entry.ci}
 

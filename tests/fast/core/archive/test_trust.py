@@ -55,7 +55,7 @@ def test_a_masked_command_is_given_again_and_keeps_its_choice(started, tmp_path,
     assert started == [server]
 
 
-@pytest.mark.parametrize("system", ["own", "leader-follower"])
+@pytest.mark.parametrize("system", ["custom", "leader-follower"])
 @pytest.mark.parametrize("options", [{"client": "ask"}, {"client": "ask", "server": "serve"}])
 def test_a_simulation_takes_no_commands(system, options) -> None:
     with pytest.raises(PlanError):

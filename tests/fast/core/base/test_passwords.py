@@ -108,7 +108,7 @@ def test_a_log_loses_a_password_that_is_also_a_bare_argument_but_not_a_name() ->
 
 
 def test_a_stored_plan_says_how_to_supply_its_password() -> None:
-    plan = Plan(system="own", on="local", options={"server": "serve", "client": "ask --password hunter2"})
+    plan = Plan(system="custom", on="local", options={"server": "serve", "client": "ask --password hunter2"})
     assert b"hunter2" not in plan.to_json()
     with pytest.raises(PlanError, match=r"Give --client again.*\$DB_PASSWORD"):
         resolve(plan.masked())

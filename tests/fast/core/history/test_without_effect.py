@@ -9,12 +9,12 @@ from msgspec.structs import replace
 
 from splitbrain.harness.health.evidence import weigh_claims
 from splitbrain.harness.health.recorded_run import RecordedRun
-from splitbrain.harness.runs.own_faults import declare_own_faults
+from splitbrain.harness.runs.custom_faults import declare_custom_faults
 from splitbrain.history import Header, History
 from splitbrain.history.fault_effects import assess_faults
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan import Plan
-from splitbrain.plan.plan import OwnFault
+from splitbrain.plan.plan import CustomFault
 
 
 def fault(kind: str, number: int, between: list[Op], **healed: Any) -> list[Op]:
@@ -117,11 +117,11 @@ def test_short_cuts_that_nothing_met_are_no_test_if_there_was_no_other_fault() -
 
 
 def test_the_advice_for_a_refuted_fault_of_the_plan_is_about_its_commands() -> None:
-    plan = Plan(nemesis=("nap",), own_faults={"nap": OwnFault(inject="true", heal="true", effect="pauses")})
-    declare_own_faults(plan)
+    plan = Plan(nemesis=("nap",), custom_faults={"nap": CustomFault(inject="true", heal="true", effect="pauses")})
+    declare_custom_faults(plan)
     claims = weigh_claims(RecordedRun(make_history(*fault("nap", 1, operation())), plan, None))
     [advice] = [gap.advice for claim in claims for gap in claim.gaps if "did not stop" in gap.detail]
-    assert advice.startswith("Check own_faults.nap: `inject`")
+    assert advice.startswith("Check custom_faults.nap: `inject`")
 
 
 def slow_operation() -> list[Op]:

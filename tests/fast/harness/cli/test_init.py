@@ -46,7 +46,7 @@ def test_the_plan_for_an_empty_directory_runs(capsys: Output) -> None:
 def test_its_last_two_lines_make_it_a_plan_for_a_server() -> None:
     assert main(["init"]) == 0
     PLAN.write_text(PLAN.read_text().replace("# server =", "server =").replace("# client =", "client ="))
-    assert resolve(read_fields(PLAN) | {"nemesis": []}).plan.system == "own"
+    assert resolve(read_fields(PLAN) | {"nemesis": []}).plan.system == "custom"
 
 
 @pytest.mark.parametrize(

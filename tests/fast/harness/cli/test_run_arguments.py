@@ -15,7 +15,7 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.cli import main, plan_arguments, run, subject
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.local.environment import LocalEnvironment
-from splitbrain.harness.products.own_server import OwnServer
+from splitbrain.harness.products.custom_server import CustomServer
 from splitbrain.harness.runs.repeat_command import format_value, repeat_command
 from tests.support.any_machine import pretend_docker_works
 
@@ -177,10 +177,10 @@ def test_a_placeholder_in_the_client_is_refused(capsys: Output) -> None:
 
 
 def test_the_help_lists_the_placeholders_and_does_not_refer_to_itself(capsys: Output) -> None:
-    own_help = " ".join(read_help(capsys, "own --help").split())
+    own_help = " ".join(read_help(capsys, "custom --help").split())
     assert "{node} {host} {port} {peers} {data}" in own_help
-    assert "run own --help" not in own_help
-    assert all(option.help in own_help for option in OwnServer.options)
+    assert "run custom --help" not in own_help
+    assert all(option.help in own_help for option in CustomServer.options)
     assert "{node} {host} {port} {peers} {data}" in read_help(capsys, "--help")
 
 
@@ -229,13 +229,13 @@ def test_a_duration_that_cannot_be_meant_for_a_fault_gets_a_hint(words: str, is_
 def test_the_help_is_short_and_states_the_defaults_that_a_dry_run_prints(system: str, capsys: Output) -> None:
     short = read_help(capsys, f"{system} --help")
     lines = short.splitlines()
-    assert len(lines) <= 54 or system == "own", "only the help for one's own server has all its options"
+    assert len(lines) <= 54 or system == "custom", "only the help for one's own server has all its options"
     assert max(map(len, lines)) <= 80
     assert lines[2] == "examples:"
     assert "\n  --server CMD " in short
     assert "\n  --client URL|CMD " in short
 
-    words = "own --server s --client c --nemesis kill" if system == "own" else system
+    words = "custom --server s --client c --nemesis kill" if system == "custom" else system
     plan = run_dry(capsys, words)
     fields = {
         "--system": "system", "--on": "on", "--nodes": "nodes", "--workload": "workload", "--target": "target",
@@ -244,7 +244,7 @@ def test_the_help_is_short_and_states_the_defaults_that_a_dry_run_prints(system:
         "--check-timeout": "check_timeout_s", "--partition": "partition",
     }  # fmt: skip
     actual = {option: format_value(plan[field]) for option, field in fields.items()}
-    if system == "own" or plan["scenarios"]:
+    if system == "custom" or plan["scenarios"]:
         actual["--nemesis"] = "aimed scenarios"
     else:
         actual["--nemesis"] = format_value(tuple(plan["nemesis"]))
@@ -272,14 +272,14 @@ def test_the_help_of_etcd_has_its_own_defaults_and_options(capsys: Output) -> No
 @pytest.mark.parametrize(
     ("words", "code", "message"),
     [
-        ("mysql", 0, "image: mysql:8.4.2, or our own build of mysql 8.4.2 if that cannot be pulled"),
-        ("mysql --image recipe", 0, "image: our own build of mysql 8.4.2"),
+        ("mysql", 0, "image: mysql:8.4.2, or our custom build of mysql 8.4.2 if that cannot be pulled"),
+        ("mysql --image recipe", 0, "image: our custom build of mysql 8.4.2"),
         ("mysql@8.0", 0, "image: mysql:8.0, which must be on this machine"),
-        ("mysql@8.0 --upgrade-to 8.4", 0, "next image: mysql:8.4.2, or our own build"),
+        ("mysql@8.0 --upgrade-to 8.4", 0, "next image: mysql:8.4.2, or our custom build"),
         ("mysql --image Host.example:5000/a/b_c:V1.2@sha256:1f", 0, "image: Host.example:5000/a/b_c:V1.2@sha256:1f"),
         ("mysql --image Foo/BAR::x", 254, "is not the name of an image"),
-        ("nats@2.10.22 --image recipe", 0, "image: our own build of nats 2.10.22"),
-        ("postgres@12.3 --image recipe", 0, "image: our own build of postgres 12.3"),
+        ("nats@2.10.22 --image recipe", 0, "image: our custom build of nats 2.10.22"),
+        ("postgres@12.3 --image recipe", 0, "image: our custom build of postgres 12.3"),
         ("redis@7.4 --image recipe", 254, "redis 7.4 has no recipe"),
         ("etcd@3.3.8 --image recipe", 254, "etcd 3.3.8 has no recipe"),
         ("etcd@/no/such", 254, "/no/such is no build of etcd: there is no executable /no/such/bin/etcd"),

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.campaigns.night.campaign import Night, NightCase, NightConfiguration
 from splitbrain.harness.clients.choices import find_choices, reopen, with_commands
-from splitbrain.harness.products.own_server import fill_in
+from splitbrain.harness.products.custom_server import fill_in
 from splitbrain.harness.publishing.records import configuration_of
 from splitbrain.harness.runs.resolve import resolve
 

@@ -159,7 +159,7 @@ def test_only_tls_keeps_the_proxy_out(mode: str, has_tls: bool) -> None:
 
 @pytest.mark.parametrize("url", ["rediss://db", "postgresql://db1,db2?sslmode=verify-full"])
 def test_client_faults_are_rejected_if_tls_would_verify_the_name_of_the_proxy(url: str) -> None:
-    settings = {"options": {"client": url}, "own_faults": {"nothing": {"inject": "true", "heal": "true"}}}
+    settings = {"options": {"client": url}, "custom_faults": {"nothing": {"inject": "true", "heal": "true"}}}
     assert list(Swarm(settings).faults.names) == ["nothing"]
     with pytest.raises(PlanError, match="instead of the server's name"):
         resolve({**settings, "nemesis": ["nothing", "lost-answer"]})

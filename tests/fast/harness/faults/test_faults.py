@@ -11,7 +11,7 @@ from splitbrain.harness.faults.fault import FaultContext
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.targets import ClusterView
-from splitbrain.harness.products.own_server import OwnServer
+from splitbrain.harness.products.custom_server import CustomServer
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.protocols import Cluster
 from splitbrain.plan import Plan
@@ -318,7 +318,7 @@ def test_an_injection_records_the_nodes_their_roles_and_the_phase():
 def test_without_a_leader_command_an_injection_names_no_role_and_no_phase():
     cluster = FakeCluster()
     plan = Plan(nemesis=("kill",), nodes=3, target="n1")
-    nemesis = FaultNemesis(plan, [PlannedFault(kind="kill")], cluster, lambda: OwnServer().cluster_status(cluster))
+    nemesis = FaultNemesis(plan, [PlannedFault(kind="kill")], cluster, lambda: CustomServer().cluster_status(cluster))
     kill = idle_time.run(nemesis.invoke(Op(process=NEMESIS, f="start-kill", value={"planned": 0})))
     assert kill.value["proven"]
     assert not {"roles", "phase"} & set(kill.value)

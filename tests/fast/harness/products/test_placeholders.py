@@ -6,7 +6,7 @@ import tomllib
 import pytest
 
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.products.own_server import read_answer
+from splitbrain.harness.products.custom_server import read_answer
 from splitbrain.harness.products.placeholders import fill_placeholders, refuse_typos
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.interfaces.product_protocol import members_at
@@ -21,7 +21,7 @@ def fill(command, node="n2"):
 
 
 def test_the_examples_of_the_reference_are_true():
-    page = (ROOT / "docs/reference/own-server.md").read_text()
+    page = (ROOT / "docs/reference/custom-server.md").read_text()
     table = page.partition("| you write |")[2].partition("\n\n")[0]
     rows = re.findall(r"^\| `(.*)` \| `(.*)` \|$", table, re.MULTILINE)
     assert len(rows) > 5

@@ -63,7 +63,7 @@ def test_a_damaged_log_gives_no_versions_and_a_pipe_is_not_read(tmp_path: Path) 
 
 
 def test_commands_and_images_define_the_system_but_versions_addresses_and_passwords_do_not() -> None:
-    def key(system: str = "own", **options: str) -> str:
+    def key(system: str = "custom", **options: str) -> str:
         return configuration_of(Plan(system=system, on="docker", options=dict(options))).key
 
     usual = {"server": "serve {port}", "client": "ask db://app:one@10.0.0.1:80", "image": "registry:5000/db:1"}

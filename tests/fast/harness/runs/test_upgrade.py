@@ -12,7 +12,7 @@ from splitbrain.harness.health.evidence import weigh_claims
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.upgrade import UPGRADED
-from splitbrain.harness.products.own_server import OwnServer
+from splitbrain.harness.products.custom_server import CustomServer
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.runs.upgrade import RollingUpgrade
@@ -155,7 +155,7 @@ class FakeStore(System):
         return cluster.versions[node] if cluster.is_up(node) else None
 
 
-class FakeOwnServer(OwnServer):
+class FakeCustomServer(CustomServer):
     async def find_version(self, cluster, node):
         return "" if cluster.is_up(node) else None
 
@@ -245,7 +245,7 @@ def test_a_new_version_that_exits_ends_the_upgrade():
 def test_a_second_command_that_the_shell_cannot_find_is_no_finding():
     cluster = FakeNodes(exit_code=127)
     with pytest.raises(SetupError, match="cannot be run on n2"):
-        run_upgrade(cluster, system=FakeOwnServer(), plan=replace(PLAN, options={"upgrade_server": "typo"}))
+        run_upgrade(cluster, system=FakeCustomServer(), plan=replace(PLAN, options={"upgrade_server": "typo"}))
     assert check_exits(cluster) is None
 
 

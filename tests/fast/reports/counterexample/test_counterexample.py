@@ -552,7 +552,7 @@ def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> Non
     ]
 
 
-def test_a_counterexample_explains_a_products_own_fault_and_names_who_answered_an_increment() -> None:
+def test_a_counterexample_explains_a_products_custom_fault_and_names_who_answered_an_increment() -> None:
     recorded = make_history("counter", [(0, "increment", 1, 1, "ok")] * 2)
     result = judge_by_model(recorded)
     fault = build_evidence(fault="defragment-1", kind="etcd-defragment", nodes=("n1",), start_ns=15 * MS, proven=True)

@@ -346,10 +346,10 @@ def test_a_pipe_gets_the_warnings_about_what_is_tested_but_not_those_of_drivers(
     screen = make_console()
     with LivePanel(PLAN, FakeClock(), quiet=quiet, console=screen) as panel:
         panel.phase("provision")
-        panel.warn("image: Testing our own build")
+        panel.warn("image: Testing our custom build")
         panel.phase("main")
         panel.warn("driver: connection lost")
-    assert "Testing our own build" in output_of(screen)
+    assert "Testing our custom build" in output_of(screen)
     assert "connection lost" not in output_of(screen)
 
 

@@ -22,7 +22,7 @@ from splitbrain.harness.campaigns.cases import Case
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main, plan_arguments
-from splitbrain.harness.products import own_server
+from splitbrain.harness.products import custom_server
 from splitbrain.harness.publishing.terminal import handling_keys
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.resolve import resolve
@@ -149,7 +149,7 @@ def test_a_command_of_the_user_ends_with_the_run(tmp_path):
     os.mkfifo(pipe)
 
     async def start_and_cancel():
-        task = asyncio.create_task(own_server._run("--init-command", f"sleep 600 & echo $! > {pipe}; wait", 600))
+        task = asyncio.create_task(custom_server._run("--init-command", f"sleep 600 & echo $! > {pipe}; wait", 600))
         pid = int(await asyncio.to_thread(pipe.read_text))
         task.cancel()
         await asyncio.wait([task])
@@ -175,7 +175,7 @@ def test_a_command_that_is_cancelled_before_its_output_is_read_leaves_no_pipe_op
         loop.set_default_executor(ThreadPoolExecutor(max_workers=1))
         cancelled = threading.Event()
         loop.run_in_executor(None, cancelled.wait)
-        task = asyncio.create_task(own_server._run("--init-command", "sleep 600", 600))
+        task = asyncio.create_task(custom_server._run("--init-command", "sleep 600", 600))
         await asyncio.sleep(0)
         task.cancel()
         await asyncio.wait([task])

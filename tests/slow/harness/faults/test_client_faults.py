@@ -214,9 +214,9 @@ def test_only_a_plan_with_these_faults_needs_a_proxy_and_running_has_them_by_def
 
 @pytest.mark.parametrize(("mode", "has_them"), [("disable", True), ("verify-full", False)])
 def test_a_hunt_leaves_them_out_if_clients_check_the_name_of_the_server(mode, has_them):
-    own_faults = {"nothing": {"inject": "true", "heal": "true"}}
+    custom_faults = {"nothing": {"inject": "true", "heal": "true"}}
     options = {"client": f"postgresql://127.0.0.1:1/db?sslmode={mode}"}
-    swarm = Swarm({"options": options, "own_faults": own_faults})
+    swarm = Swarm({"options": options, "custom_faults": custom_faults})
     assert ("lost-answer" in swarm.faults.names) == has_them
 
 

@@ -77,4 +77,4 @@ def test_the_page_and_the_terminal_say_why_the_official_image_did_not_run(tmp_pa
     write_reports(run, run.result())
     assert "<dt>not official</dt><dd><code>etcd:1 cannot be pulled<" in run.report_path.read_text(encoding="utf-8")
     main(["show", str(run.path)])
-    assert "This is our own build, because etcd:1 cannot be pulled." in capsys.readouterr().out
+    assert "This is our custom build, because etcd:1 cannot be pulled." in capsys.readouterr().out

@@ -154,7 +154,7 @@ def observe_stored(run: Run) -> tuple[str, str]:
 
 
 def test_every_field_of_a_plan_is_varied() -> None:
-    needs_real_nodes = ["own_faults", "services"]  # see test_own_faults.py and test_compose_environment.py
+    needs_real_nodes = ["custom_faults", "services"]  # see test_custom_faults.py and test_compose_environment.py
     assert sorted([*VARIATIONS, *needs_real_nodes]) == sorted(Plan.__struct_fields__)
 
 

@@ -79,7 +79,7 @@ def test_the_secrets_of_a_plan(tmp_path, options):
         "on": "local",
         "nodes": 1,
         "faults": [{"kind": "echo", "at_s": 0.1, "duration_s": 0.1}],
-        "own_faults": {"echo": {"inject": f"{echo} {variable('IN_FAULT')}", "heal": f"{echo} '{literal('heal')}'"}},
+        "custom_faults": {"echo": {"inject": f"{echo} {variable('IN_FAULT')}", "heal": f"{echo} '{literal('heal')}'"}},
         "options": {
             "server": f"{sys.executable} {SERVER} {{host}} {{port}} {copy} --password '{literal('server')}'",
             "client": f"http://me@example.com:{quote(literal('URL'), safe='')}@{{host}}:{{port}}",

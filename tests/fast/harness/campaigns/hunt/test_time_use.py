@@ -25,7 +25,7 @@ def now_s(monkeypatch):
     return seconds
 
 
-def own_server(server="db"):
+def custom_server(server="db"):
     return {"seed": 1, "nemesis": ("kill",), "options": {"server": server, "client": "ask"}}
 
 
@@ -73,7 +73,7 @@ def test_the_summary_has_the_faults_a_minute_and_the_largest_share_first(now_s, 
         facts = RoundFacts(faults=4, time_use={"pauses": 6.0, "under faults": 21.0})
         return CaseResult(outcome="valid", is_decided=True, facts=facts)
 
-    hunt = Hunt(own_server(), HuntOptions(rounds=2))
+    hunt = Hunt(custom_server(), HuntOptions(rounds=2))
     runner.run_campaign(hunt, workers_here(take_time), tmp_path)
     summary = " ".join(format_summary(hunt.report).split())
     assert (
@@ -84,9 +84,9 @@ def test_the_summary_has_the_faults_a_minute_and_the_largest_share_first(now_s, 
 @pytest.mark.parametrize(
     ("fields", "executor", "expected"),
     [
-        (own_server("db {data}"), None, JobRange(least=2, most=6)),
-        (own_server("db"), None, None),  # two clusters would use the same files
-        (own_server("db {data}"), "dask://scheduler:8786", None),
+        (custom_server("db {data}"), None, JobRange(least=2, most=6)),
+        (custom_server("db"), None, None),  # two clusters would use the same files
+        (custom_server("db {data}"), "dask://scheduler:8786", None),
         ({"system": "etcd"}, None, JobRange(least=1, most=6)),
         ({"nodes": 3}, None, None),
     ],
@@ -97,7 +97,7 @@ def test_real_rounds_run_side_by_side_only_if_they_share_nothing(fields, executo
 
 
 def test_the_first_round_has_time_for_a_system_that_says_that_it_elects_slowly():
-    fields = own_server("db {data}")
+    fields = custom_server("db {data}")
     fields["options"]["election_time"] = 12.0
     assert Hunt(fields, HuntOptions()).next_case().plan.time_limit_s == 48
 
@@ -112,7 +112,7 @@ def test_a_real_hunt_on_a_cluster_without_workers_ends_at_its_time_limit(now_s, 
         assert now_s[0] < 70
 
     monkeypatch.setattr(runner, "wait", wait)
-    hunt = Hunt(own_server(), HuntOptions(time_limit_s=60))
+    hunt = Hunt(custom_server(), HuntOptions(time_limit_s=60))
     runner.run_campaign(hunt, workers_here(executor=Unmanned(), count=0), tmp_path)
     assert hunt.report.outcome == "untested"
     assert hunt.report.ending == "No worker joined the cluster before the time limit."

@@ -92,8 +92,8 @@ def resolve_with_services(monkeypatch: pytest.MonkeyPatch, **fields: Any) -> Any
 def test_the_name_of_a_service_stands_for_its_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     assert resolve_with_services(monkeypatch, target="db").plan.target == "n2,n3"
 
-    own_faults = {"wipe": {"inject": "true", "heal": "true", "target": "web"}}
-    assert resolve_with_services(monkeypatch, own_faults=own_faults).plan.own_faults["wipe"].target == "n1"
+    custom_faults = {"wipe": {"inject": "true", "heal": "true", "target": "web"}}
+    assert resolve_with_services(monkeypatch, custom_faults=custom_faults).plan.custom_faults["wipe"].target == "n1"
 
     faults = [{"kind": "kill", "target": "web"}, {"kind": "partition", "cuts": [["web", "db"]]}]
     kill, cut = resolve_with_services(monkeypatch, faults=faults).plan.faults

@@ -206,7 +206,7 @@ def test_a_fall_back_is_announced_with_its_reason_and_is_not_remembered(caplog: 
         caplog.clear()
         image = ProductImages(engine, None, lambda: False, lambda _step, _line: None).obtain(make_product(v1=RECIPE))
         assert image.fall_back.startswith("registry/store:1 cannot be pulled: ")
-        assert caplog.messages == [f"Testing our own build of some-store 1, because {image.fall_back}."]
+        assert caplog.messages == [f"Testing our custom build of some-store 1, because {image.fall_back}."]
     engine.registry = {"registry/store:1"}
     assert obtain_image_name(engine, make_product(v1=RECIPE)) == "registry/store:1"
 

@@ -50,7 +50,7 @@ def _with_strace(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_tracing", lambda: "")
 
 
-def own_server_fields(server, **fields):
+def custom_server_fields(server, **fields):
     return {"seed": 1, "nemesis": ("kill", "pause"), "options": {"server": server, "client": "ask"}, **fields}
 
 
@@ -137,7 +137,7 @@ def test_thirty_rounds_try_every_scenario_and_each_has_only_a_few():
 
 
 def test_a_few_rounds_try_every_pair_of_choices_and_their_plans_hold_the_values():
-    cases = draw_rounds(Hunt(own_server_fields("db {data} -a {choose:1,2} -b {choose:x,y}"), HuntOptions(rounds=6)))
+    cases = draw_rounds(Hunt(custom_server_fields("db {data} -a {choose:1,2} -b {choose:x,y}"), HuntOptions(rounds=6)))
     drawn = set()
     for case in cases:
         choices = find_choices(resolve(case.plan).plan)
@@ -181,7 +181,7 @@ def test_a_client_gets_the_workloads_that_it_has_offered():
     def offer(case):
         return valid_result(case, supported=frozenset({"read", "write", "cas", "increment"}))
 
-    first, *later = [case.plan for case in draw_rounds(Hunt(own_server_fields("db"), HuntOptions(rounds=12)), offer)]
+    first, *later = [case.plan for case in draw_rounds(Hunt(custom_server_fields("db"), HuntOptions(rounds=12)), offer)]
     assert first.workload == "register"
     assert {plan.workload for plan in later} == {"register", "counter", "session", "ids"}
 
@@ -191,12 +191,12 @@ def test_on_a_system_that_elects_slowly_clients_wait_longer_unless_the_user_says
     def measure(case):
         return valid_result(case, profile=Profile(elections_s=(1.2,)))
 
-    _, second = draw_rounds(Hunt(own_server_fields("db", **fields), HuntOptions(rounds=2)), measure)
+    _, second = draw_rounds(Hunt(custom_server_fields("db", **fields), HuntOptions(rounds=2)), measure)
     assert second.plan.op_timeout_s == timeout_s
 
 
 def test_a_client_that_offers_no_list_gets_one_workload():
-    assert {case.plan.workload for case in draw_rounds(Hunt(own_server_fields("db"), HuntOptions(rounds=8)))} == {
+    assert {case.plan.workload for case in draw_rounds(Hunt(custom_server_fields("db"), HuntOptions(rounds=8)))} == {
         "register"
     }
 
@@ -225,7 +225,7 @@ def test_crashes_begin_with_the_rarest_call_and_use_the_settings_under_which_it_
 
 def test_only_a_server_with_a_data_directory_loses_all_its_nodes():
     def find_targets(server, nemesis):
-        hunt = Hunt(own_server_fields(server, nemesis=nemesis), HuntOptions(rounds=12))
+        hunt = Hunt(custom_server_fields(server, nemesis=nemesis), HuntOptions(rounds=12))
         plans = [case.plan for case in draw_rounds(hunt, lambda case: valid_result(case, file_operations=FILES))]
         listed = {fault.target for plan in plans for fault in plan.faults or ()}
         return listed or {plan.target for plan in plans}
@@ -374,7 +374,7 @@ def test_no_real_round_begins_that_would_not_end_within_the_time_limit(monkeypat
         now_s[0] += case.plan.time_limit_s + 3
         return valid_result(case)
 
-    hunt = Hunt(own_server_fields("db"), HuntOptions(time_limit_s=60))
+    hunt = Hunt(custom_server_fields("db"), HuntOptions(time_limit_s=60))
     lengths = [case.plan.time_limit_s for case in draw_rounds(hunt, take_time)]
     assert 55 < now_s[0] <= 60
     assert lengths[-1] < lengths[0]
@@ -384,7 +384,7 @@ def test_the_time_limit_cuts_off_simulated_rounds_but_no_real_one(monkeypatch):
     now_s = [0.0]
     monkeypatch.setattr(campaign.clock, "monotonic_ns", lambda: round(now_s[0] * 1e9))
     simulated = Hunt(STORE, HuntOptions(time_limit_s=60))
-    real = Hunt(own_server_fields("db"), HuntOptions(time_limit_s=60))
+    real = Hunt(custom_server_fields("db"), HuntOptions(time_limit_s=60))
     assert simulated.next_case()
     assert real.next_case()
     now_s[0] = 62
@@ -403,7 +403,7 @@ def test_a_hunt_says_that_it_had_no_time_for_another_round(monkeypatch, tmp_path
         now_s[0] += 52
         return valid_result(case)
 
-    hunt = Hunt(own_server_fields("db"), HuntOptions(time_limit_s=60))
+    hunt = Hunt(custom_server_fields("db"), HuntOptions(time_limit_s=60))
     run_campaign(hunt, workers_here(take_time, count=1), tmp_path)
     assert hunt.report.ending == "It ended 8 s before its time limit, because there was no time for another round."
 
@@ -490,8 +490,8 @@ def test_a_single_node_gets_no_partition_and_no_advice_to_add_one():
 
 def test_nothing_is_learned_of_a_client_that_never_started(tmp_path):
     failure = CaseResult(outcome="infrastructure", reason="n1 exited.")
-    assert run_hunt(Hunt(own_server_fields("db"), HuntOptions(rounds=1)), {1: failure}, tmp_path).learned == ()
-    assert "lists no" in run_hunt(Hunt(own_server_fields("db"), HuntOptions(rounds=1)), {}, tmp_path).learned[0]
+    assert run_hunt(Hunt(custom_server_fields("db"), HuntOptions(rounds=1)), {1: failure}, tmp_path).learned == ()
+    assert "lists no" in run_hunt(Hunt(custom_server_fields("db"), HuntOptions(rounds=1)), {}, tmp_path).learned[0]
 
 
 def test_the_finding_of_a_hunt_is_found_even_if_its_store_has_moved(tmp_path):
@@ -514,7 +514,7 @@ def test_show_prints_the_summary_of_a_hunt_without_a_finding(tmp_path, capsys, m
 
 
 def test_each_password_of_a_choice_is_tried_but_none_is_shown():
-    hunt = Hunt(own_server_fields("db --password {choose:hunter2,hunter3}"), HuntOptions(rounds=6))
+    hunt = Hunt(custom_server_fields("db --password {choose:hunter2,hunter3}"), HuntOptions(rounds=6))
     cases = draw_rounds(hunt)
     assert {find_choices(case.plan)[0].drawn for case in cases} == {"hunter2", "hunter3"}
     assert [column.value for column in hunt.swarm.list_columns() if column.name == "password"] == ["***", "*** #2"]
@@ -543,7 +543,7 @@ def test_a_hunt_whose_server_never_starts_blames_no_size_and_shows_only_the_erro
         facts = RoundFacts(time_use={"starting nodes": 1.0})
         return CaseResult(outcome="infrastructure", reason="./nodb: not found", facts=facts)
 
-    hunt = Hunt(own_server_fields("./nodb {data}"), HuntOptions(rounds=9))
+    hunt = Hunt(custom_server_fields("./nodb {data}"), HuntOptions(rounds=9))
     run_campaign(hunt, workers_here(fail, count=1), tmp_path)
     *_, error, page = format_summary(hunt.report).splitlines()
     assert error.endswith("./nodb: not found")
@@ -573,7 +573,7 @@ def test_a_finding_names_only_the_scenarios_that_took_effect_and_its_page_blames
 def test_the_progress_says_why_a_traced_round_may_take_twice_as_long(monkeypatch):
     now_s = [0.0]
     monkeypatch.setattr(campaign.clock, "monotonic_ns", lambda: round(now_s[0] * 1e9))
-    hunt = Hunt(own_server_fields("db {data}"), HuntOptions())
+    hunt = Hunt(custom_server_fields("db {data}"), HuntOptions())
     case = hunt.next_case()
     assert "strace" not in hunt.describe_progress(RunTally())
     now_s[0] = 2 * case.plan.time_limit_s

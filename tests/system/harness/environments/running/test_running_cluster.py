@@ -27,7 +27,7 @@ pytestmark = pytest.mark.etcd
 SPLITBRAIN = (sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())")
 NODES = ("n1", "n2", "n3")
 LIMIT_S = 180
-EXAMPLE = ROOT / "examples" / "own-faults.toml"
+EXAMPLE = ROOT / "examples" / "custom-faults.toml"
 PATIENT = ("--rate", "50", "--op-timeout", "5", "--quiet-period", "1")
 BOTH_KINDS = """
 [[faults]]
@@ -134,7 +134,7 @@ def test_the_next_run_heals_the_fault_after_kill_9(cluster):
 
 
 def test_a_campaign_ends_when_a_fault_cannot_be_healed(cluster, tmp_path):
-    plan = '[own_faults.mark]\ninject = "echo >>injected"\nheal = "false"\n[[faults]]\nkind = "mark"\n'
+    plan = '[custom_faults.mark]\ninject = "echo >>injected"\nheal = "false"\n[[faults]]\nkind = "mark"\n'
     (tmp_path / "plan.toml").write_text(plan)
     command = [*SPLITBRAIN, "run", "etcd", "plan.toml", "--on", "running", "--addresses", cluster.addresses]
     command += ["--runs", "3", "--time-limit", "1", "--store", "store"]

@@ -1,11 +1,11 @@
 """Faults from the user's own commands, which a plan declares:
 
-    [own_faults.pod-kill]
+    [custom_faults.pod-kill]
     inject = "kubectl delete pod db-{number} --wait=false"
     heal = "kubectl wait pod db-{number} --for condition=Ready"
 
-`declare_own_faults` makes each a `FaultKind` that is found by its name, like any other. The commands are always those
-of the run's own plan.
+`declare_custom_faults` makes each a `FaultKind` that is found by its name, like any other. The commands are always
+those of the run's own plan.
 
 The healing command is written to the ledger before the fault is injected, and removed once it has succeeded and
 `prove` fails. So it runs however the run ends, or else in `splitbrain cleanup` or the next run.
@@ -38,7 +38,7 @@ from splitbrain.history.faults import WITHOUT_PROOF
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
-from splitbrain.plan.plan import OwnFault
+from splitbrain.plan.plan import CustomFault
 from splitbrain.verdicts.fault_facts import Effect, Verbs
 
 NAME: Final = re.compile(r"[a-z][a-z0-9]*(-[a-z0-9]+)*")
@@ -67,25 +67,25 @@ VERBS: Final = {
 # ── declaring ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def declare_own_faults(plan: Plan) -> None:
+def declare_custom_faults(plan: Plan) -> None:
     """Let this process find the fault types that a plan declares. Nothing is run.
 
     Raises:
         PlanError: A name is malformed or taken, or an effect is unknown.
     """
-    for name, own in plan.list_own_faults().items():
+    for name, own in plan.list_custom_faults().items():
         if not NAME.fullmatch(name) or name == "none":
-            raise PlanError(f"own_faults: {name!r} cannot be the name of a fault. Write it like pod-kill.")
+            raise PlanError(f"custom_faults: {name!r} cannot be the name of a fault. Write it like pod-kill.")
         if name in registry.names("faults") or name in SCENARIOS:
-            raise PlanError(f"own_faults: there is a fault {name!r} already. Choose another name.")
+            raise PlanError(f"custom_faults: there is a fault {name!r} already. Choose another name.")
         registry.declare("faults", name, _build_kind(name, own))
 
 
-def _build_kind(name: str, own: OwnFault) -> FaultKind:
+def _build_kind(name: str, own: CustomFault) -> FaultKind:
     effects: tuple[Effect, ...] = get_args(Effect)
     effect = next((effect for effect in effects if effect == own.effect), None)
     if effect is None:
-        raise PlanError(f"own_faults.{name}: there is no effect {own.effect!r}.{suggest_name(own.effect, effects)}")
+        raise PlanError(f"custom_faults.{name}: there is no effect {own.effect!r}.{suggest_name(own.effect, effects)}")
     return FaultKind(
         summary=own.summary or "the plan's own command",
         needs=frozenset(),
@@ -102,22 +102,24 @@ def _build_kind(name: str, own: OwnFault) -> FaultKind:
     )
 
 
-def check_own_faults(plan: Plan, system: System) -> None:
+def check_custom_faults(plan: Plan, system: System) -> None:
     """Raise `PlanError` if one of the faults that a plan declares cannot work."""
-    for name, own in plan.list_own_faults().items():
+    for name, own in plan.list_custom_faults().items():
         if environment_traits(plan.on).is_simulated:
             raise PlanError(f"The fault {name} runs commands, so it cannot run in the simulation: choose another --on.")
         if not 0 < own.timeout_s <= TIMEOUT_S_MAX:
-            raise PlanError(f"own_faults.{name}.timeout_s must be above 0 and at most {TIMEOUT_S_MAX:g}.")
+            raise PlanError(f"custom_faults.{name}.timeout_s must be above 0 and at most {TIMEOUT_S_MAX:g}.")
         if not own.inject.strip() or not own.heal.strip():
-            raise PlanError(f'own_faults.{name} needs `inject` and `heal`. If nothing is to be undone: heal = "true".')
+            raise PlanError(
+                f'custom_faults.{name} needs `inject` and `heal`. If nothing is to be undone: heal = "true".'
+            )
         if own.target:
             validate(own.target, plan.node_names())
         for field, command in own.list_commands().items():
-            refuse_typos(f"own_faults.{name}.{field}", command)
+            refuse_typos(f"custom_faults.{name}.{field}", command)
             for port in list_port_names(command):
                 if port not in system.ports:
-                    raise PlanError(f"own_faults.{name}.{field}: {plan.system} has no port {port!r}.")
+                    raise PlanError(f"custom_faults.{name}.{field}: {plan.system} has no port {port!r}.")
 
 
 # ── injecting and healing ────────────────────────────────────────────────────────────────────────────────────────────
@@ -131,7 +133,7 @@ class CommandFault:
         self.view = ClusterView()
         self._context = context
         self._members = context.cluster.members
-        self._own = context.plan.list_own_faults()[context.kind]
+        self._own = context.plan.list_custom_faults()[context.kind]
         self._changes: list[Change] = []
 
     def choose_targets(self) -> Nodes:

@@ -29,12 +29,12 @@ RUNNING = {"system": "etcd", "on": "running", "options": {"addresses": "127.0.0.
 @pytest.fixture(autouse=True)
 def _in_a_directory_of_its_own(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("splitbrain.harness.runs.own_faults.LATE_EFFECT_S", 0.0)
+    monkeypatch.setattr("splitbrain.harness.runs.custom_faults.LATE_EFFECT_S", 0.0)
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
 
 
 def with_mark(**changes):
-    return {**RUNNING, "own_faults": {"mark": MARK | changes}}
+    return {**RUNNING, "custom_faults": {"mark": MARK | changes}}
 
 
 def perform(verbs, **changes):
@@ -158,11 +158,11 @@ def test_a_stored_plan_is_trusted_only_with_the_commands_that_the_user_has_run()
     assert not trust.is_trusted(build_plan(with_mark(prove="something else")))
 
 
-def test_a_plan_without_own_faults_keeps_its_digest():
-    assert b"own_faults" not in Plan().to_json()
+def test_a_plan_without_custom_faults_keeps_its_digest():
+    assert b"custom_faults" not in Plan().to_json()
 
 
-def test_a_run_gets_the_own_faults_and_a_hunt_adds_the_others():
+def test_a_run_gets_the_custom_faults_and_a_hunt_adds_the_others():
     assert resolve(with_mark()).plan.nemesis == ("mark",)
     assert {"mark", "lost-answer"} <= set(Swarm(with_mark()).faults.names)
     assert "mark" not in Swarm(RUNNING).faults.names
@@ -176,9 +176,9 @@ def test_a_hunt_leaves_the_settings_of_running_servers_alone():
 @pytest.mark.parametrize(
     ("fields", "reason"),
     [
-        ({"own_faults": {"mark": MARK}}, "cannot run in the simulation"),
-        ({**RUNNING, "own_faults": {"kill": MARK}}, "already"),
-        ({**RUNNING, "own_faults": {"mark": {"inject": "true"}}}, "needs the command 'heal'"),
+        ({"custom_faults": {"mark": MARK}}, "cannot run in the simulation"),
+        ({**RUNNING, "custom_faults": {"kill": MARK}}, "already"),
+        ({**RUNNING, "custom_faults": {"mark": {"inject": "true"}}}, "needs the command 'heal'"),
         (with_mark(proof="true"), "Did you mean 'prove'"),
         (with_mark(effect="kill"), "Did you mean 'kills'"),
         (with_mark(inject="touch {nod}"), "Did you mean {node}"),
@@ -195,7 +195,7 @@ def test_a_mistake_is_refused_before_anything_runs(fields, reason):
 def test_cleanup_quotes_no_output_because_it_does_not_know_the_secrets_of_the_run(monkeypatch):
     with pytest.raises(InfrastructureError, match="exit status 1: printed"):
         perform(["start"], heal="echo printed; false")
-    monkeypatch.setattr("splitbrain.harness.runs.own_faults.THIS_PROCESS", "another")
+    monkeypatch.setattr("splitbrain.harness.runs.custom_faults.THIS_PROCESS", "another")
     with pytest.raises(InfrastructureError, match=r"exit status 1\. "):
         remove_leftovers("marks")
 

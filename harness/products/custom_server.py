@@ -122,14 +122,14 @@ def find_named_node(output: str, names: Mapping[str, Sequence[str]]) -> str | No
     return named_nodes.pop() if len(named_nodes) == 1 else None
 
 
-class OwnServer(System):
+class CustomServer(System):
     """A system that shell commands describe.
 
     Attributes:
         settings: The options of the plan.
     """
 
-    name = "own"
+    name = "custom"
     summary = "your own server: any program (--server), or a cluster that runs already"
     defaults = MappingProxyType({"on": "local"})
     ports: Mapping[str, int] = MappingProxyType({"client": DEFAULT_PORT})
@@ -437,4 +437,4 @@ def _read_and_close(process: subprocess.Popen[bytes], timeout_s: float) -> tuple
                 pipe.close()
 
 
-SYSTEM = OwnServer()
+SYSTEM = CustomServer()

@@ -13,7 +13,7 @@ import pytest
 from splitbrain.base.errors import SetupError, UsageError
 from splitbrain.harness.cli.plan_arguments import parse, parse_fields
 from splitbrain.harness.clients.programs import ProgramClient
-from splitbrain.harness.products.own_server import SYSTEM, fill_in
+from splitbrain.harness.products.custom_server import SYSTEM, fill_in
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.interfaces.product_protocol import members_at
 from tests.support.clusters import ClusterAt
@@ -137,13 +137,13 @@ def test_a_failed_init_command_is_quoted(listening):
 
 
 def test_the_init_command_has_a_time_limit(listening, monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.products.own_server.INIT_COMMAND_S", 0.1)
+    monkeypatch.setattr("splitbrain.harness.products.custom_server.INIT_COMMAND_S", 0.1)
     with pytest.raises(SetupError, match=r"^--init-command failed: no answer within 0\.1 s$"):
         wait_ready(listening, "--init-command", "sleep 100")
 
 
 def test_a_start_limit_gives_the_init_command_more_time(listening, monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.products.own_server.INIT_COMMAND_S", 0.01)
+    monkeypatch.setattr("splitbrain.harness.products.custom_server.INIT_COMMAND_S", 0.01)
     system = parse_own("--init-command", "sleep 0.2", "--start-limit", "120").system
     asyncio.run(system.form(listening.members, {}))
 
@@ -158,7 +158,7 @@ def test_servers_that_exited_are_named_in_one_line():
 
 
 def test_the_help_leads_to_these_options(capsys):
-    for words, expected in (([], "run own --help"), (["own"], "--leader-command")):
+    for words, expected in (([], "run custom --help"), (["own"], "--leader-command")):
         with pytest.raises(SystemExit):
             parse([*words, "--help"])
         assert expected in capsys.readouterr().out

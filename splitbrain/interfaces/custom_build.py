@@ -38,7 +38,7 @@ def make_absolute(system: str) -> str:
 
 
 @dataclass(frozen=True)
-class OwnBuild:
+class CustomBuild:
     """A directory with a product's programs or jars.
 
     Attributes:

@@ -11,10 +11,10 @@ from splitbrain.base import registry
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.cli.subject import find_subject
 from splitbrain.harness.environments import server
-from splitbrain.harness.environments.docker.product_images import _add_own_build, why_no_image
+from splitbrain.harness.environments.docker.product_images import _add_custom_build, why_no_image
 from splitbrain.harness.environments.installed import expand_search_path
 from splitbrain.harness.environments.local.node import require_installed
-from splitbrain.interfaces.own_build import OwnBuild
+from splitbrain.interfaces.custom_build import CustomBuild
 from splitbrain.interfaces.product_protocol import Image, members_at
 
 
@@ -91,7 +91,7 @@ def test_a_plan_names_the_directory_by_its_absolute_path(tmp_path: Path, monkeyp
 def test_a_changed_build_gets_another_image(tmp_path: Path) -> None:
     program = make_file(tmp_path / "bin" / "etcd")
     base = Image("splitbrain-etcd:1", "sha256:1")
-    first = _add_own_build(base, OwnBuild(tmp_path)).dockerfile
-    assert _add_own_build(base, OwnBuild(tmp_path)).dockerfile == first
+    first = _add_custom_build(base, CustomBuild(tmp_path)).dockerfile
+    assert _add_custom_build(base, CustomBuild(tmp_path)).dockerfile == first
     program.write_text("patched")
-    assert _add_own_build(base, OwnBuild(tmp_path)).dockerfile != first
+    assert _add_custom_build(base, CustomBuild(tmp_path)).dockerfile != first
