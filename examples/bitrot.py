@@ -35,7 +35,7 @@ BITROT = FaultKind(
     holds=True,
     effect="kills",
     damage="permanent",
-    voids_promises=True,
+    voids_guarantees=True,
     noun="flipped bit",
     verbs=Verbs(start=("is killed, and a bit flips", "are killed, and bits flip"), end=("is started", "are started")),
 )

@@ -1,4 +1,4 @@
-"""Tests whether a replicated system keeps its consistency promises when things break.
+"""Tests whether a replicated system keeps its consistency guarantees when things break.
 
 This directory holds the core, such as `splitbrain.history`. The five other top-level directories are subpackages too:
 `harness/runs` is `splitbrain.harness.runs`. What tests and plugins need most can be imported from here:

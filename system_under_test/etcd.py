@@ -228,7 +228,7 @@ class Etcd(sb.KeyValue, sb.Elastic):
     value_bytes_max = 700_000  # a request may have 1.5 MiB, and a transaction of the workload watch has two values
     applies_in_order = True
     reads_ranges = True  # because `EtcdStore` has `scan`
-    promises = sb.PromiseTable(
+    guarantees = sb.GuaranteeTable(
         {"read": READ.choices},
         sb.stale_reads(read=["serializable"]),
     )

@@ -80,7 +80,7 @@ class EtcdLock(Etcd):
         "duration_s": 8.0,  # the lease of 3 s runs out, and the next holder has time to write
         "rate": 40.0,
     }
-    promises = sb.PromiseTable(
+    guarantees = sb.GuaranteeTable(
         {"fencing": FENCING.choices},
         sb.Break(
             guarantees="linearizability unique-ids",

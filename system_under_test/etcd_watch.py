@@ -155,7 +155,7 @@ class WatchableEtcd(Etcd):
         start = super().start(node, cluster, options)
         if "starts" not in options:  # an option of the workload watch
             return start
-        # A bookmark promises that all earlier events were sent. By default a short run would see none.
+        # A bookmark guarantees that all earlier events were sent. By default a short run would see none.
         flag = "watch-progress-notify-interval"
         # Ask the program itself: what is installed, or in the user's image, need not be `self.version`.
         if re.search(r"etcd Version: 3\.[45]\.", await node.run("etcd", "--version", timeout_s=60)):

@@ -52,7 +52,7 @@ ROUTE = sb.Option(
     help="whether each client uses its own node, or all use the first",
     choices=("own", "first"),
 )
-PROMISES = sb.PromiseTable(
+GUARANTEES = sb.GuaranteeTable(
     {  # the safest value of each option comes first
         "route": ("first", "own"),
         "sync_wait": ("on", "off"),
@@ -193,7 +193,7 @@ class Galera(family.MysqlClients):
 
     options = (family.ISOLATION, SYNC_WAIT, ROUTE)
     varies = {"isolation": sb.Sql.varies["isolation"], "sync_wait": SYNC_WAIT.choices, "route": ("first", "own")}
-    promises = PROMISES
+    guarantees = GUARANTEES
 
     async def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
         """Start a server. The first node founds a new cluster, and the others copy its data."""

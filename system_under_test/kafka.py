@@ -115,7 +115,7 @@ AFTER_A_LOSS = (
     " nonmonotonic-send int-nonmonotonic-send duplicate aborted-read offset-goes-back group-skip processed-twice"
 )
 """What clients may see once the end of a log is lost, with its offsets and the markers that end transactions."""
-PROMISES = sb.PromiseTable(
+GUARANTEES = sb.GuaranteeTable(
     {  # the safest value of each option comes first
         "acks": ("all", "1"),
         "unclean_election": (False, True),
@@ -253,7 +253,7 @@ class Kafka(sb.System):
         "isolation": ("read-committed", "read-uncommitted"),
         "unclean_election": (False, True),
     }
-    promises = PROMISES
+    guarantees = GUARANTEES
 
     def release_recipe(self, version: str) -> sb.Recipe | None:
         return build_recipe(version)

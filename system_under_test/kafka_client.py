@@ -1,6 +1,6 @@
 """Kafka's producers and consumers, for the model `kafka`. The keys "k0" to "k3" are the partitions of one topic.
 
-Unlike other clients, a producer retries: that is Kafka's default, and idempotence promises to make it safe. An error
+Unlike other clients, a producer retries: that is Kafka's default, and idempotence guarantees to make it safe. An error
 therefore says nothing about earlier attempts, and a send that reached the driver is never `fail`. A transaction is
 `fail` as long as its commit was not requested, and if its consumer went back to where it was. Members of the group
 commit only when an operation says so.

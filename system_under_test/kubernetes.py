@@ -243,7 +243,7 @@ class Kubernetes(sb.KeyValue):
     }
 
     options = (READ, LEASE)
-    # No increment: the promises below could not tell ids from a counter from pod networks.
+    # No increment: the guarantees below could not tell ids from a counter from pod networks.
     operations = (sb.KeyValue.operations - {"increment"}) | {
         "put",
         "delete",
@@ -254,7 +254,7 @@ class Kubernetes(sb.KeyValue):
         sb.LARGE_VALUE,
     }
     varies = {"read": READ.choices}
-    promises = sb.PromiseTable(
+    guarantees = sb.GuaranteeTable(
         {"read": READ.choices},
         sb.stale_reads(read=["any"]),
         sb.Break(

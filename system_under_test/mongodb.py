@@ -64,7 +64,7 @@ CAUSAL_SESSIONS = sb.Option(
 )
 SECONDARY_LAGS = "a secondary answers from what it has applied so far"
 # The manual has the guarantees of sessions in "Causal Consistency and Read and Write Concerns".
-PROMISES = sb.PromiseTable(
+GUARANTEES = sb.GuaranteeTable(
     {  # the safest value of each option comes first
         "write_concern": WRITE_CONCERN.choices,
         "read_concern": READ_CONCERN.choices,
@@ -101,7 +101,7 @@ PROMISES = sb.PromiseTable(
     ),
     sb.Break(
         guarantees="transactions",
-        reason="only the read concern snapshot promises a transaction one snapshot",
+        reason="only the read concern snapshot guarantees a transaction one snapshot",
         read_concern=["majority", "local"],
     ),
     isolation="snapshot-isolation",
@@ -199,7 +199,7 @@ class Mongodb(sb.KeyValue):
 
     options: tuple[sb.Option, ...] = (WRITE_CONCERN, READ_CONCERN, CAUSAL_SESSIONS, READ_OPTION)
     applies_in_order = True
-    promises = PROMISES
+    guarantees = GUARANTEES
     operations = sb.KeyValue.operations | {"txn", "delete", sb.LARGE_VALUE}
     varies = {option.name: option.choices for option in options}
     has_versions = False

@@ -39,9 +39,9 @@ STATUS = "SELECT @@read_only AS read_only, @@version AS version, MAX(term) AS te
 REPLICA_LAGS = "a replica answers from what it has applied so far"
 
 
-def list_promises(failover: str) -> sb.PromiseTable:
-    """Build the promise table of the product whose failover fault has this name."""
-    return sb.PromiseTable(
+def list_guarantees(failover: str) -> sb.GuaranteeTable:
+    """Build the guarantee table of the product whose failover fault has this name."""
+    return sb.GuaranteeTable(
         {  # the safest value of each option comes first
             "fall_back": FALL_BACK.choices,
             "read": ("primary", "auto", "replica"),
@@ -250,7 +250,7 @@ class Mysql(SemiSynchronous):
     oldest_version = family.MYSQL_OLDEST
     upgrades = family.MYSQL_UPGRADES
     executables = ["mysqld"]
-    promises = list_promises(failover="mysql-failover")
+    guarantees = list_guarantees(failover="mysql-failover")
 
     server = "mysqld"
     install = family.MYSQL_INSTALL
@@ -283,7 +283,7 @@ class Mariadb(SemiSynchronous):
     upgrades = sb.Upgrades(reach="same-minor", lacks="mariadb-upgrade", version_command=("mariadbd", "--version"))
     versions = family.MARIADB_VERSIONS
     executables = ["mariadbd", "mariadb-install-db"]
-    promises = list_promises(failover="mariadb-failover")
+    guarantees = list_guarantees(failover="mariadb-failover")
 
     server = "mariadbd"
     install = family.MARIADB_INSTALL

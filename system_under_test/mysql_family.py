@@ -61,7 +61,7 @@ ISOLATION_LEVELS = {
     "repeatable-read": "monotonic-read-committed",
     "read-committed": "monotonic-read-committed",
 }
-"""The level that each value of --isolation promises."""
+"""The level that each value of --isolation guarantees."""
 MIXED_SNAPSHOTS = sb.Break(
     guarantees="transactions",
     reason="a transaction reads from its snapshot, but sees the newest version of the rows that it has changed",

@@ -46,7 +46,7 @@ CONSISTENCY = sb.Option(
     help="what a transaction waits for (group_replication_consistency)",
     choices=("before-and-after", "before", "after", "before-on-primary-failover", "eventual"),
 )
-PROMISES = sb.PromiseTable(
+GUARANTEES = sb.GuaranteeTable(
     {  # the safest value of each option comes first
         "consistency": ("before", "before-and-after", "after", "before-on-primary-failover", "eventual"),
         "read": ("primary", "auto", "replica"),
@@ -140,7 +140,7 @@ class MysqlGroup(family.MysqlClients):
 
     options = (READ_OPTION, family.ISOLATION, CONSISTENCY)
     varies = {**sb.Sql.varies, "consistency": CONSISTENCY.choices}
-    promises = PROMISES
+    guarantees = GUARANTEES
 
     def __init__(self) -> None:
         self._staying_out: set[str] = set()  # the nodes that must not join a group at their next start

@@ -46,7 +46,7 @@ FSYNC = sb.Option(
     help="how often data is synced to disk (sync_interval)",
     choices=("always", "2m"),
 )
-PROMISES = sb.PromiseTable(
+GUARANTEES = sb.GuaranteeTable(
     {"read": READ.choices, "fsync": FSYNC.choices},
     sb.Break(
         guarantees="durability linearizability read-your-writes monotonic-reads",
@@ -227,7 +227,7 @@ class Nats(sb.KeyValue):
     operations = sb.KeyValue.operations | {"delete", "send", "assign", "poll", "drain", sb.LARGE_VALUE}
     value_bytes_max = 750_000  # a message may have 1 MiB, and the leader answers a read in Base64
     applies_in_order = True
-    promises = PROMISES
+    guarantees = GUARANTEES
 
     def release_recipe(self, version: str) -> sb.Recipe | None:
         return sb.go_module(f"github.com/nats-io/nats-server/v2@v{version}", "nats-server")

@@ -43,7 +43,7 @@ ETCD_API = sb.Option(
     help="the API of etcd that Patroni uses",
     choices=tuple(ETCD_SECTIONS),
 )
-PROMISES = sb.PromiseTable(
+GUARANTEES = sb.GuaranteeTable(
     {  # the safest value of each option comes first
         "replication": ("sync", "async"),
         "read": ("primary", "auto", "replica"),
@@ -177,7 +177,7 @@ class Patroni(PostgresClients):
 
     options = (*sb.Sql.options, REPLICATION, ETCD_API)
     varies = {**sb.Sql.varies, "replication": ("sync", "async"), "etcd_api": ("v3", "v2")}
-    promises = PROMISES
+    guarantees = GUARANTEES
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> dict[str, sb.Start]:
         """Start both programs at once. Patroni waits for etcd by itself."""

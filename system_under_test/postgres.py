@@ -85,8 +85,8 @@ ISOLATION_LEVELS = {
     "repeatable-read": "snapshot-isolation",
     "read-committed": "monotonic-read-committed",  # each statement reads a newer snapshot than the one before
 }
-"""The level that each value of --isolation promises."""
-PROMISES = sb.PromiseTable(
+"""The level that each value of --isolation guarantees."""
+GUARANTEES = sb.GuaranteeTable(
     {  # the safest value of each option comes first
         "replication": ("remote-apply", "quorum", "async"),
         "synchronous_commit": SYNCHRONOUS_COMMIT.choices,
@@ -353,7 +353,7 @@ class Postgres(PostgresClients):
         "synchronous_commit": ("on", "mixed", "off"),
         "slow_statement": SLOW_STATEMENT.choices,
     }
-    promises = PROMISES
+    guarantees = GUARANTEES
 
     def release_recipe(self, version: str) -> sb.Recipe | None:
         return sb.conda(f"postgresql={version}", "bin", "lib", "share", user="postgres")

@@ -57,7 +57,7 @@ FSYNC = sb.Option(
     choices=("always", "everysec", "no"),
 )
 BROKEN_BY_LOST_WRITES = "durability linearizability read-your-writes monotonic-reads"
-PROMISES = sb.PromiseTable(
+GUARANTEES = sb.GuaranteeTable(
     {"replication": REPLICATION.choices, "fsync": FSYNC.choices},
     sb.Break(
         guarantees=BROKEN_BY_LOST_WRITES,
@@ -279,7 +279,7 @@ class Redis(sb.KeyValue):
     has_versions = False
     only_leader_answers = True
     applies_in_order = True
-    promises = PROMISES
+    guarantees = GUARANTEES
 
     def release_recipe(self, version: str) -> sb.Recipe | None:
         return sb.conda(f"redis-server=={version}", "bin/redis-server", "lib/*.so*")

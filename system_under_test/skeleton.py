@@ -143,14 +143,14 @@ class Skeleton(sb.KeyValue):
 
     # Name every port here, and take the numbers from `node.ports`: nodes that share a machine get other ones.
     ports = {"client": 6379}
-    # How long it takes to replace a leader. Add `start_s`, `recover_s` and `stop_s` for the limits that you promise.
+    # How long it takes to replace a leader. Add `start_s`, `recover_s` and `stop_s` for the limits that you guarantee.
     lifecycle = sb.Lifecycle(elect_s=5)
 
     options = (READ,)
     has_versions = False  # True if `put` returns a number that orders all writes, such as a log index
     only_leader_answers = True  # else a run in which just one node answered proves nothing
-    # Every guarantee is promised, apart from the breaks that are listed here.
-    promises = sb.PromiseTable(
+    # Every guarantee is guaranteed, apart from the breaks that are listed here.
+    guarantees = sb.GuaranteeTable(
         {"read": READ.choices},
         sb.stale_reads(read=["replica"]),
     )

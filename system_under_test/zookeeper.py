@@ -75,7 +75,7 @@ READ = sb.Option(
     help="what precedes a read: a write (quorum), sync, or nothing (local)",
     choices=("quorum", "sync", "local"),
 )
-PROMISES = sb.PromiseTable(
+GUARANTEES = sb.GuaranteeTable(
     {"read": READ.choices},
     sb.stale_reads(read=["local"]),
     sb.Break(
@@ -237,7 +237,7 @@ class ZooKeeper(sb.KeyValue):
     value_bytes_max = 250_000  # it allows 1 MiB, but keeps all values and many copies of them in our small heap
     has_versions = False  # each znode counts its own versions, so they do not order writes to different keys
     applies_in_order = True
-    promises = PROMISES
+    guarantees = GUARANTEES
 
     def release_recipe(self, version: str) -> sb.Recipe | None:
         return sb.maven(f"org.apache.zookeeper:zookeeper:{version}", *PROVIDED_JARS, directory=MAVEN_JARS)

@@ -10,7 +10,7 @@ The record covers:
 - simulated hunts and a small night, with every run that they keep;
 - the histories in ../shared/corpus and ../shared/cases.
 
-A run must write the same history, byte for byte, tell the same counterexample, and call the same anomalies promised.
+A run must write the same history, byte for byte, tell the same counterexample, and call the same anomalies guaranteed.
 Runs and checks must give the same outcome, the same answer of each checker, and the same anomalies. Sentences may
 change.
 """
@@ -150,7 +150,7 @@ def observe_run(run: Path) -> dict[str, Any]:
         "history": hash_history(run),
         **observe_result(read_json(run / "verdict.json")),
         "counterexample": drop_sentences(read_json(run / "counterexample.json")),
-        "promised": {finding["anomaly"]: finding.get("promised") for finding in findings},
+        "guaranteed": {finding["anomaly"]: finding.get("guaranteed") for finding in findings},
     }
 
 

@@ -1,4 +1,4 @@
-"""The final reads of sets and counters that promise only to converge: they are repeated while they lack something.
+"""The final reads of sets and counters that guarantee only to converge: they are repeated while they lack something.
 
     add 1 → ok   final reads: n1 → [1], n2 → []   pause   n1 → [1], n2 → []   pause   n1 → [1], n2 → [1]
 

@@ -2,7 +2,8 @@
 
 A consumer first gets its logs: it assigns two to itself and reads them from the beginning, or it subscribes to all and
 lets its group decide. Now and then it starts over, which makes a group rebalance. Members of a group commit what they
-have read. With transactions, they poll, send and commit in one transaction, which Kafka promises to apply exactly once.
+have read. With transactions, they poll, send and commit in one transaction, which Kafka guarantees to apply exactly
+once.
 """
 
 from __future__ import annotations

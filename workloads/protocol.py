@@ -24,7 +24,7 @@ if TYPE_CHECKING:  # `run --help` loads a workload, and must not wait for the ch
 
 
 class Workload:
-    """A way to use the system, together with the promises that it tests. Each workload is a subclass.
+    """A way to use the system, together with the guarantees that it tests. Each workload is a subclass.
 
     Attributes:
         name: The name for `--workload`.

@@ -1,8 +1,8 @@
 """Enqueues and dequeues unique elements, to find lost and duplicated deliveries.
 
 At the end, every queue is drained. An acknowledged element counts as lost only if no dequeue returned it and the queue
-reported that it is empty. A queue that promises at-least-once may hold an element back for a consumer that is gone, so
-the drain is repeated while elements are missing.
+reported that it is empty. A queue that guarantees at-least-once may hold an element back for a consumer that is gone,
+so the drain is repeated while elements are missing.
 """
 
 from __future__ import annotations

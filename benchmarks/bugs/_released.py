@@ -79,5 +79,5 @@ def read_hunt(report: dict[str, Any]) -> list[Finding]:
 def read_run(run: Path) -> list[Finding]:
     """Return the findings of a run, without those that its configuration allows."""
     verdict = json.loads((run / "verdict.json").read_text(encoding="utf-8"))
-    entries = [entry for entry in verdict["findings"] if entry["promised"] is not False]
+    entries = [entry for entry in verdict["findings"] if entry["guaranteed"] is not False]
     return [Finding(entry["kind"]["name"], run) for entry in entries]

@@ -132,7 +132,7 @@ def build(subjects: Sequence[Subject]) -> None:
 
 
 def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
-    """Return all that splitbrain knows about a subject: a server, a client, and what they promise.
+    """Return all that splitbrain knows about a subject: a server, a client, and what they guarantee.
 
     With `may_choose`, the options leave settings and faults for a hunt to choose from.
     """

@@ -81,7 +81,7 @@ def make_record(number: int, night: int) -> Record:
     if not is_failing(number, night):
         return record
     headline = "Acknowledged writes were lost"
-    anomaly = RecordedAnomaly("lost-write", headline, promised=replication != "async")
+    anomaly = RecordedAnomaly("lost-write", headline, guaranteed=replication != "async")
     return replace(record, outcome="violation", headline=headline, findings=(anomaly,))
 
 

@@ -159,7 +159,7 @@ def write_page(directory: Path, count: int) -> tuple[Path, float]:
 
 
 # Zooms in for 36 frames, scrolls for 8 and zooms out for 36, repeatedly. Returns the milliseconds of each frame.
-ANIMATION = """([frames]) => new Promise((done) => {
+ANIMATION = """([frames]) => new Guarantee((done) => {
   const canvas = document.getElementById("canvas"), box = canvas.getBoundingClientRect(), times = [];
   const wheel = (init) => canvas.dispatchEvent(new WheelEvent("wheel", { bubbles: true, cancelable: true, ...init }));
   const zoom = (at, y) => wheel({ ctrlKey: true, deltaY: y, clientX: box.left + at, clientY: box.top + 200 });

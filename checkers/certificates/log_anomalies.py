@@ -43,7 +43,7 @@ from splitbrain.checkers.certificates.log_events import (
     ReaderMove,
     collect_group_acts,
     end_of,
-    find_promised_offsets,
+    find_guaranteed_offsets,
     list_moves,
     list_reads,
     list_sends,
@@ -191,11 +191,11 @@ class _LogClaim:
         for op in with_checkpoints(self.ops):
             offsets |= {offset for read, offset in list_reads(op) if read == message}
         for op in with_checkpoints(self.ops):
-            promised = find_promised_offsets(op).get(message)
-            if promised is None:
+            guaranteed = find_guaranteed_offsets(op).get(message)
+            if guaranteed is None:
                 continue
             if offsets or op.kind == "ok" or self._find_proof_of_commit(message) != NEVER:
-                return offsets | {promised}
+                return offsets | {guaranteed}
         return offsets
 
     def _find_proof_of_commit(self, message: bytes) -> int:

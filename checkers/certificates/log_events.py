@@ -34,17 +34,17 @@ def list_sends(op: Operation) -> list[bytes]:
     return [message_of(key, value) for _, key, value in _select_steps(op.argument, "send")]
 
 
-def find_promised_offsets(op: Operation) -> dict[bytes, int]:
+def find_guaranteed_offsets(op: Operation) -> dict[bytes, int]:
     """Message → offset, from the answers to an operation's sends, which are ["send", key, [offset, value]]."""
     if op.kind != "ok" and op.result == op.argument:
         return {}  # the answer only repeats the request
-    promised = {}
+    guaranteed = {}
     for _, key, record in _select_steps(_list_answer_steps(op), "send"):
         if isinstance(record, list):
             offset, value = record
             if offset is not None:
-                promised[message_of(key, value)] = offset
-    return promised
+                guaranteed[message_of(key, value)] = offset
+    return guaranteed
 
 
 def find_commits(op: Operation) -> dict[str, int]:

@@ -37,7 +37,7 @@ from splitbrain.checkers.certificates.log_events import (
     Ops,
     collect_group_acts,
     end_of,
-    find_promised_offsets,
+    find_guaranteed_offsets,
     list_moves,
     list_reads,
     list_sends,
@@ -136,7 +136,7 @@ class _BrokerExecution:
             yield f"operation {op.invoke} was acknowledged before its messages were committed."
         if not stored:
             return
-        for message, offset in find_promised_offsets(op).items():
+        for message, offset in find_guaranteed_offsets(op).items():
             if message in self.stored and self.stored[message].offset != offset:
                 claimed = self.stored[message].offset
                 yield f"operation {op.invoke} was acknowledged with offset {offset}, but the certificate has {claimed}."

@@ -89,7 +89,7 @@ def check_write_cycle(
     is_overwritten_value = len(reads) == 1 and all(step.rule in ("sees", "initial", "causal") for step in steps)
     is_own_cause = all(step.rule in ("session", "read-before") for step in steps)
     if is_causal and not is_overwritten_value and not is_own_cause:
-        return "it needs an order of writes, which causal consistency does not promise."
+        return "it needs an order of writes, which causal consistency does not guarantee."
     return ""
 
 
@@ -117,8 +117,8 @@ class _StepRules:
             case "version":
                 return _has_lower_version(before, after)
             case "real-time":
-                is_promised = self.is_timed and self.variant.order == "real-time"
-                return is_promised and before.wrote and after.wrote and before.response < after.invoke
+                is_guaranteed = self.is_timed and self.variant.order == "real-time"
+                return is_guaranteed and before.wrote and after.wrote and before.response < after.invoke
             case "session":
                 return self._hop_holds(after, _ClaimedHop(rule="earlier-write", write=step.before))
             case "read-before":

@@ -3,7 +3,7 @@
 The source of every read must be known: one write, or the initial value. An order of writes explains the reads if
 
 1. it has every write that was acknowledged or read, once, and nothing but writes;
-2. the writes of a key are in the order of their versions, if they have any; the level `causal` does not promise this;
+2. the writes of a key are in the order of their versions, if they have any; the level `causal` does not guarantee this;
 3. each write comes after the writes that the guarantees make it follow, and in the variant "real-time" also after those
    that ended before it began;
 4. no read sees a write of its key that comes after the one that it returned.

@@ -82,8 +82,8 @@ class CheckerInfo:
     Attributes:
         name: Must be unique. It pairs a verdict with its verifier, and names the file of its certificate.
         role: What its answer means for the outcome; see `splitbrain.verdicts.verdict.Role`.
-        guarantees: What holds if it answers "valid", the most general one first, named as systems name their promises.
-            None means one guarantee with the checker's name, or none if the checker only measures.
+        guarantees: What holds if it answers "valid", the most general one first, named as systems name their
+            guarantees. None means one guarantee with the checker's name, or none if the checker only measures.
         title: What it judges, for the sentence "... held."; "" for the names of the guarantees.
         kinds: How reports speak of its anomalies. Those in `checkers.core.kinds` need not be listed.
         needs_real_time: Whether it relies on the order of events of different sessions. If a history has no such

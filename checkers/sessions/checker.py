@@ -193,7 +193,7 @@ class Causal:
     verify = staticmethod(verify_sessions)
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        # Versions show which write a read returned, but promise no order.
+        # Versions show which write a read returned, but guarantee no order.
         trace = build_trace(history).without_versions()
         return _CausalJudge(self.info, trace, Rules.of(GUARANTEES, CONVERGENT), budget.spent).verdict()
 

@@ -11,7 +11,7 @@ see `history.op`. Writes are known by their versions, from their own answers or 
 
 Cost: O(n log n): the versions of each key are sorted once, and bisected for each read.
 Limits: versions are positions in one log. If another node served the write in an earlier generation, it may have been
-rolled back, so the anomaly accuses neither node. It counts, although tokens do not promise durability. If no
+rolled back, so the anomaly accuses neither node. It counts, although tokens do not guarantee durability. If no
 read carried a token, the answer is "unknown".
 """
 
@@ -101,10 +101,10 @@ class _TokenJudge:
             "reads_with_applied": self.answered,
         }
         if not self.carried:
-            reason = "no read carried a token that its node answered, so nothing was promised."
+            reason = "no read carried a token that its node answered, so nothing was guaranteed."
             return Verdict(name, "unknown", "Tokens could not be judged.", counts=counts, reason=reason)
         if self.anomalies:
-            summary = f"{len(self.anomalies):,} reads were not what their token or their node promised."
+            summary = f"{len(self.anomalies):,} reads were not what their token or their node guaranteed."
             return with_anomalies(Verdict(name, "invalid", summary, counts=counts), self.anomalies)
         summary = f"All of {self.carried:,} tokens were honoured, and {self.answered:,} reads are what their nodes had."
         return Verdict(name, "valid", summary, counts=counts, certificate={"reads": self.answered})

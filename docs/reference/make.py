@@ -170,7 +170,7 @@ def describe_systems() -> Blocks:
     yield "# Systems"
     yield (
         "These are the names that `splitbrain run NAME` takes. [Products](products.md) says how each is set up."
-        " `splitbrain run NAME --matrix --dry-run` prints what a system promises in which configuration."
+        " `splitbrain run NAME --matrix --dry-run` prints what a system guarantees in which configuration."
     )
     overview = [[f"[{name}](#{name})", escape(registry.summary(system))] for name, system in systems.items()]
     yield format_table(["system", "what it is"], overview)
@@ -196,8 +196,8 @@ def _list_system_facts(name: str, system: System) -> dict[str, str]:
         "default run": f"`--on {plan.on} --nodes {plan.nodes} --workload {plan.workload}"
         f" --time-limit {format_value(plan.time_limit_s)}`",
     }
-    if system.promises is not None:
-        facts["guarantees in its table of promises"] = format_names(system.promises.guarantees)
+    if system.guarantees is not None:
+        facts["guarantees in its guarantee table"] = format_names(system.guarantees.guarantees)
     return facts
 
 
@@ -294,7 +294,7 @@ def describe_faults() -> Blocks:
 def list_fault_cells(kind: FaultKind) -> list[str]:
     """Return the cells of a fault type under FAULT_COLUMNS."""
     effect = f"{kind.effect}, and loses unsynced data" if kind.loses_unsynced else kind.effect
-    damage = f"{kind.damage}, and voids all promises" if kind.voids_promises else kind.damage
+    damage = f"{kind.damage}, and voids all guarantees" if kind.voids_guarantees else kind.damage
     return [escape(kind.summary), effect, damage]
 
 
@@ -347,7 +347,7 @@ def describe_checkers() -> Blocks:
 # ── known anomalies ───────────────────────────────────────────────────────────────────────────────────────────────────
 
 ANOMALIES_INTRODUCTION: Final = """\
-What real [products](products.md) do not promise, or once failed to keep. Each anomaly has a command that shows it, and
+What real [products](products.md) do not guarantee, or once failed to keep. Each anomaly has a command that shows it, and
 a control: the safe configuration, which stays valid under the same workload and [faults](../explanation/faults.md).
 Where no configuration is safe, the control has another fault type.
 

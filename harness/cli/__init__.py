@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 GROUPS: Final = {
     "test": {
-        "run": "test a system: once, many times, or against all its promises",
+        "run": "test a system: once, many times, or against all its guarantees",
         "hunt": "search for bugs, with other faults and settings in each round",
         "nightly": "run many configurations, and say in one summary what is new",
         "check": "judge a history file or a stored run, or convert it",

@@ -60,7 +60,7 @@ def _check_by_options(run: Run, options: CheckOptions, progress: Progress) -> Ch
     """Judge a run's history and logs with the checkers that the options choose.
 
     The options ask a different question than the run did. So the run's workload need not be installed, and neither its
-    guarantees nor the system's promises are considered.
+    guarantees nor the system's guarantees are considered.
     """
     budget = options.new_budget(progress)
     history = read_within(budget, run.history_path, load_history, run.history_path, options)
@@ -95,7 +95,7 @@ def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> Ch
 def _check_long_run_as_planned(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
     """Exemptions need the whole history, so this check cannot tell a bug from an anomaly that they cover."""
     stored = _read_result(run)
-    if stored is not None and any(finding.promised is False for finding in stored.findings):
+    if stored is not None and any(finding.guaranteed is False for finding in stored.findings):
         return _keep_stored(run, stored, f"{_NO_EXEMPTIONS} The run was not checked again: this is its stored result.")
     checked = _check_long_run(run, resolve_stored(run).checkers, options, progress)
     is_violation = checked.result.outcome == "violation"

@@ -37,7 +37,7 @@ REDUCED_MAX: Final = 3
 _ONLY_FOR_RUN: Final = {
     "dry_run": "`splitbrain run --dry-run` checks a plan",
     "keep": "`splitbrain run --keep` removes old runs",
-    "matrix": "`splitbrain run --matrix` tests a table of promises",
+    "matrix": "`splitbrain run --matrix` tests a guarantee table",
 }
 """Options of `splitbrain run` that are refused here, with what to do instead."""
 _EXAMPLES: Final = """examples:

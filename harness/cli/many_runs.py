@@ -146,7 +146,7 @@ def _part_to_json(part: ConfigurationRuns) -> dict[str, Any]:
 def _describe_expectation(case: NightCase) -> str:
     if case.expect == "shows":
         return f"must show {' or '.join(case.finds)}"
-    return "must hold" if case.expect == "holds" else "may break what it does not promise"
+    return "must hold" if case.expect == "holds" else "may break what it does not guarantee"
 
 
 def _describe_allowance(case: NightCase, result: CaseResult[None]) -> str:
@@ -155,7 +155,7 @@ def _describe_allowance(case: NightCase, result: CaseResult[None]) -> str:
         return ""
     if case.expect == "shows":
         return " (as expected)" if result.is_decided else " (not the expected anomaly)"
-    return " (not promised)"
+    return " (not guaranteed)"
 
 
 def _print(line: str) -> None:

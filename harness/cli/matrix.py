@@ -1,4 +1,4 @@
-"""`splitbrain run --matrix`: run a system's table of promises, and compare it with what happens."""
+"""`splitbrain run --matrix`: run a system's guarantee table, and compare it with what happens."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import msgspec
 
 from splitbrain.base.errors import UsageError
 from splitbrain.base.output import escape_line
+from splitbrain.guarantees.cells import Cell
 from splitbrain.harness.campaigns.night.matrix import build_configuration, build_row_plan, list_rows
 from splitbrain.harness.campaigns.options import add_campaign_options
 from splitbrain.harness.cli.many_runs import ManyRuns
@@ -17,18 +18,17 @@ from splitbrain.harness.runs.resolve import require_available, resolve, select
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.interfaces.environment_kind import all_environments
-from splitbrain.promises.cells import Cell
 
 
 def build_parser() -> Parser:
     parser = Parser(
         prog="splitbrain run --matrix",
         usage="splitbrain run [SYSTEM] --matrix [OPTIONS]",
-        description="Run a system's table of promises, and compare it with what happens.",
+        description="Run a system's guarantee table, and compare it with what happens.",
         epilog=_EXAMPLES,
     )
     add = parser.add_argument
-    add("system", help="a system that says what it promises, such as leader-follower")
+    add("system", help="a system that says what it guarantees, such as leader-follower")
     # Each row starts servers with its own settings, and the command has no options that name machines.
     environments = [name for name, kind in all_environments().items() if not (kind.attaches or kind.is_remote)]
     add("--on", choices=environments, help="where nodes run (default: sim, for products docker)")
@@ -41,14 +41,14 @@ def build_parser() -> Parser:
         help="length of each run (default: 6 s for most, 30 s for slow products)",
     )
     add_campaign_options(parser)
-    add("--dry-run", action="store_true", help="print the rows and the promises; executes a .py system")
+    add("--dry-run", action="store_true", help="print the rows and the guarantees; executes a .py system")
     arguments.add_store(parser)
     arguments.add_json(parser)
     return parser
 
 
 def main(argv: Sequence[str]) -> int:
-    """Run the table; returns 1 if a promise was broken, else 255 if a run failed, 2 if a row is undecided, else 0."""
+    """Run the table; returns 1 if a guarantee was broken, else 255 if a run failed, 2 if a row is undecided, else 0."""
     args = build_parser().parse_args(argv)
     on = args.on or select({"system": args.system}).plan.on
     cells = [cell for cell in list_rows(args.system, on) if args.only in cell.describe()]
@@ -57,7 +57,7 @@ def main(argv: Sequence[str]) -> int:
     # If the system cannot run in this environment, say so once instead of in every row.
     test = resolve({"system": args.system, "on": on, "nemesis": ()})
     if args.dry_run:
-        _print_promises(cells, as_json=args.json)
+        _print_guarantees(cells, as_json=args.json)
     if args.executor is None:
         require_available(test)
     if args.dry_run:
@@ -71,20 +71,20 @@ def main(argv: Sequence[str]) -> int:
     return result.finish(exit_code)
 
 
-def _print_promises(cells: Sequence[Cell], *, as_json: bool) -> None:
+def _print_guarantees(cells: Sequence[Cell], *, as_json: bool) -> None:
     if as_json:
         arguments.print_json({"rows": msgspec.to_builtins(cells)})
         return
     for cell in cells:
         lines = [cell.describe()]
-        for guarantee, promise in cell.promises.items():
-            lines.append(f"  {guarantee} must hold" if promise.holds else f"  {guarantee} may break: {promise.reason}")
+        for guarantee, status in cell.guarantees.items():
+            lines.append(f"  {guarantee} must hold" if status.holds else f"  {guarantee} may break: {status.reason}")
         sys.stdout.writelines(escape_line(line) + "\n" for line in lines)
 
 
 _EXAMPLES: Final = """examples:
   splitbrain run --matrix        the built-in store, simulated
-  splitbrain run --matrix --dry-run  list its promises; run nothing
+  splitbrain run --matrix --dry-run  list its guarantees; run nothing
   splitbrain run --matrix --only replication=async --json
   splitbrain run etcd --matrix
 """

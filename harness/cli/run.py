@@ -24,8 +24,8 @@ from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.subject import Subject, find_subject
 from splitbrain.harness.clients.choices import reopen
 from splitbrain.harness.runs.finished import RunInterrupted
+from splitbrain.harness.runs.guarantees import find_untested_guarantees
 from splitbrain.harness.runs.ignored_options import GivenSettings
-from splitbrain.harness.runs.promises import find_untested_promises
 from splitbrain.harness.runs.resolve import Test, enter_namespace, require_available, resolve, select
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan import Plan
@@ -43,7 +43,7 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Run a test, many, or a table of promises; returns the exit code of the outcome."""
+    """Run a test, many, or a guarantee table; returns the exit code of the outcome."""
     subject = find_subject(argv)
     if "--matrix" in subject.options:
         return _run_matrix(subject)
@@ -76,7 +76,7 @@ def main(argv: Sequence[str]) -> int:
 
 def _run_matrix(subject: Subject) -> int:
     if subject.plan:
-        raise UsageError(f"--matrix takes its plans from the system's table of promises: leave out {subject.plan}.")
+        raise UsageError(f"--matrix takes its plans from the system's guarantee table: leave out {subject.plan}.")
     from splitbrain.harness.cli import matrix
 
     options = [word for word in _replace_help_all(subject.options) if word != "--matrix"]
@@ -97,7 +97,7 @@ def _check_combination(args: argparse.Namespace, test: Test) -> None:
 
 def _require_one_workload(test: Test) -> None:
     """Reject guarantees that need different workloads, instead of choosing which of them to leave unchecked."""
-    untested = find_untested_promises(test)
+    untested = find_untested_guarantees(test)
     if untested:
         name, options = next(iter(untested.items()))
         raise PlanError(

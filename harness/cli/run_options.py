@@ -172,7 +172,7 @@ def _add_guarantees(parser: Parser, defaults: Plan) -> None:
 def _add_runs(parser: Parser) -> None:
     many = parser.add_argument_group("many runs")
     many.add_argument("--runs", type=arguments.count, metavar="N", help="make N runs, each with the next seed")
-    many.add_argument("--matrix", action="store_true", help="test the system's whole table of promises")
+    many.add_argument("--matrix", action="store_true", help="test the system's whole guarantee table")
     add_campaign_options(many)
 
     results = parser.add_argument_group("results")

@@ -438,7 +438,7 @@ def _find_change(api: Api, plan: Plan, workload: NamesOperations) -> str:
         raise PlanError(f"The {plan.workload} workload needs --http-{change}.")
     if change == "append" and plan.check and not find_covering(["append-only"], plan.check):
         raise PlanError(
-            "A list is judged only where linearizability is promised. If reads may lag, judge it as a set, which also"
+            "A list is judged only where linearizability is guaranteed. If reads may lag, judge it as a set, which also"
             " finds lost writes: declare the same request as --http-add, with --check eventual."
         )
     if "read" in needed and change not in api.reads:

@@ -91,7 +91,7 @@ class ClientCheck:
     Args:
         open_caller: Opens a session with the addresses of a cluster, at one node.
         sanitize: Takes a request and its completion, and turns a malformed one into an `info`, as `AnswerCheck` does.
-        may_lag_forever: Whether the system promises no fresh reads, so that even a long lag is no mistake.
+        may_lag_forever: Whether the system guarantees no fresh reads, so that even a long lag is no mistake.
 
     Attributes:
         mistakes: What `find_mistakes` has found so far, by cause: the rule, and what the program answered.

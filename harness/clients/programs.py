@@ -54,7 +54,7 @@ CHECK_S: Final = 45.0
 """After this time, the run goes on without the rest of the check."""
 FIRST_CHECKING_PROCESS: Final = 2_000_000
 FRESH_READS: Final = frozenset({"linearizability", "read-your-writes", "strict-serializable"})
-"""The promises under which a client must see its own write."""
+"""The guarantees under which a client must see its own write."""
 OPEN_S: Final = 30.0
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that it can quote the program's stderr."""
@@ -407,13 +407,13 @@ async def check_program(
         is_in_model = request.f in workload.operations  # a register's delete is recorded as a write
         return answers.sanitize(request, completion) if is_in_model else completion
 
-    promised = {*plan.check, plan.level} - {""}
+    guaranteed = {*plan.check, plan.level} - {""}
     check = ClientCheck(
         cluster,
         plan.called_nodes(),
         open_session,
         sanitize,
-        may_lag_forever=bool(promised) and promised.isdisjoint(FRESH_READS),
+        may_lag_forever=bool(guaranteed) and guaranteed.isdisjoint(FRESH_READS),
     )
     try:
         async with asyncio.timeout(CHECK_S):

@@ -141,7 +141,7 @@ def nodes_to_damage(nodes: Sequence[str], seed: int) -> tuple[str, ...]:
 
 
 def _disk_fault(
-    summary: str, breakage: str, damage: Damage, real_event: str, differs: str, *, voids_promises: bool = False
+    summary: str, breakage: str, damage: Damage, real_event: str, differs: str, *, voids_guarantees: bool = False
 ) -> FaultKind:
     return FaultKind(
         summary,
@@ -152,7 +152,7 @@ def _disk_fault(
         holds=True,
         uses={f"disk {breakage}", TRACER} if breakage in TRACED else {f"disk {breakage}"},
         damage=damage,
-        voids_promises=voids_promises,
+        voids_guarantees=voids_guarantees,
         real_event=real_event,
         differs=differs,
     )
@@ -197,7 +197,7 @@ DISK_LYING_FSYNC: Final = _disk_fault(
     "make fsync do nothing",
     "lying-fsync",
     damage="permanent",
-    voids_promises=True,
+    voids_guarantees=True,
     real_event="A disk confirms writes that are only in its volatile cache.",
     differs="Nothing is lost unless the power fails too. Real servers run under strace meanwhile.",
 )
@@ -240,7 +240,7 @@ CORRUPT: Final = FaultKind(
     holds=True,
     effect="kills",
     damage="permanent",
-    voids_promises=True,
+    voids_guarantees=True,
     noun="file corruption",
     verbs=Verbs(start=("is killed and has a file damaged", "are killed and have files damaged"), end=STARTS_AGAIN),
     real_event="Bits rot on a disk, or a file system loses the end of a file.",

@@ -171,8 +171,8 @@ class FaultKind:
         timeout_s: How long it may take to inject or to heal, if it has a limit of its own; else 0.
         real_event: What it stands for in production, as a sentence.
         differs: Where the injected fault does more or less than that; "" if no difference is known.
-        effect, damage, voids_promises, loses_unsynced, noun, verbs, family: What the judge and the reports know of it;
-            see `FaultFacts`.
+        effect, damage, voids_guarantees, loses_unsynced, noun, verbs, family: What the judge and the reports know of
+            it; see `FaultFacts`.
 
     Raises:
         PlanError: One of these facts has a value that it cannot have.
@@ -194,7 +194,7 @@ class FaultKind:
     timeout_s: float = 0.0
     effect: Effect = "other"
     damage: Damage = "none"
-    voids_promises: bool = False
+    voids_guarantees: bool = False
     loses_unsynced: bool = False
     noun: str = ""
     verbs: Verbs | None = None
@@ -216,7 +216,7 @@ class FaultKind:
             summary=self.summary,
             effect=self.effect,
             damage=self.damage,
-            voids_promises=self.voids_promises,
+            voids_guarantees=self.voids_guarantees,
             loses_unsynced=self.loses_unsynced,
             noun=self.noun,
             verbs=self.verbs,

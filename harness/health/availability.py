@@ -184,7 +184,7 @@ class Availability:
         culprit = next(call for call in iterate_calls(history) if not call.ok)
         sentence = (
             f"{100 * share:.1f} % of {len(history.operations):,} operations succeeded; "
-            f"{100 * self.ok_share_min:g} % were promised."
+            f"{100 * self.ok_share_min:g} % were guaranteed."
         )
         return [record_anomaly("unavailable", "availability:share", [], culprit, sentence, least=self.ok_share_min)]
 
@@ -199,7 +199,7 @@ class Availability:
             return []
         sentence = (
             f"From {start_ns / 1e9:.2f} s on nothing succeeded for {length_s:.2f} s, although clients asked; "
-            f"at most {limit_s:g} s were promised."
+            f"at most {limit_s:g} s were guaranteed."
         )
         anomaly = Anomaly(
             name="long-outage",
@@ -273,7 +273,7 @@ class Availability:
             when = f"never, in {chance_s:.2f} s" if recovery_s is None else f"only {recovery_s:.2f} s later"
             sentence = (
                 f"After {window.id} was healed, the first operation was served {when}; "
-                f"at most {limit_s:g} s were promised."
+                f"at most {limit_s:g} s were guaranteed."
             )
             anomaly = Anomaly(
                 name="slow-recovery",

@@ -604,11 +604,11 @@ def _describe_exits(run: RecordedRun) -> str:
     return f"Servers exited {len(excuses):,} times, each for an allowed reason; the first {excuses[0]}. {first}"
 
 
-# ── every promise was checked ────────────────────────────────────────────────────────────────────────────────────────
+# ── every guarantee was checked ───────────────────────────────────────────────────────────────────────────────────────
 
 
-def _note_untested_promises(run: RecordedRun) -> Iterator[Gap]:
-    for name, options in run.untested_promises.items():
+def _note_untested_guarantees(run: RecordedRun) -> Iterator[Gap]:
+    for name, options in run.untested_guarantees.items():
         detail = f"The guarantee {name} was not checked: test it in another run, with {options}."
         yield Gap(detail, is_tolerated=True, caveat=f"{name} was not checked", rule=f"unchecked {name}")
 
@@ -636,7 +636,7 @@ REQUIREMENTS: Final[Mapping[str, Requirement]] = {
         _describe_faults,
     ),
     "plan": Requirement(
-        (_note_untested_promises, _note_skipped_faults, _note_faults_without_proof, _note_checker_caveats)
+        (_note_untested_guarantees, _note_skipped_faults, _note_faults_without_proof, _note_checker_caveats)
     ),
     "leader": Requirement((_note_an_unchanged_leader,), _describe_leaders),
     "nodes": Requirement((_need_several_nodes,), _describe_nodes),

@@ -30,7 +30,7 @@ class Exemption:
     """Says that some anomalies do not count as bugs.
 
     Attributes:
-        reason: A clause, such as "no system promises anything after corrupt-1".
+        reason: A clause, such as "no system guarantees anything after corrupt-1".
         effect: "expected": the system may do this. "unclear": neither a bug nor a pass, so the run is untested.
         kinds: The names of the anomalies that it covers; None for all.
         keys: Their `Anomaly.key`, which is the node in an anomaly of a server; None for all.
@@ -125,8 +125,8 @@ def _lasting_damage(faults: Sequence[FaultWindow], _exits: Sequence[ServerExit])
     """After a fault that voids all guarantees, any server may stop, since replication can carry the damage to it."""
     for fault in faults:
         facts = fault.facts
-        if facts.voids_promises or facts.damage == "permanent" or (facts.damage != "none" and fault.stop_ns is None):
-            yield _since(fault, (SERVER_EXIT, SERVER_NOT_BACK), None if facts.voids_promises else fault.nodes)
+        if facts.voids_guarantees or facts.damage == "permanent" or (facts.damage != "none" and fault.stop_ns is None):
+            yield _since(fault, (SERVER_EXIT, SERVER_NOT_BACK), None if facts.voids_guarantees else fault.nodes)
 
 
 def _exits_under_healed_damage(faults: Sequence[FaultWindow], exits: Sequence[ServerExit]) -> Iterator[Exemption]:

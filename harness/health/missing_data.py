@@ -78,7 +78,7 @@ def check_data_exists(history: History, faults: Sequence[FaultWindow], node_coun
         answer="invalid",
         summary=sentence,
         anomalies=(anomaly,),
-        # Without the data no read can be right, also where durability is not promised by name.
+        # Without the data no read can be right, also where durability is not guaranteed by name.
         guarantees={"linearizability": "invalid", "durability": "invalid"},
     )
     return with_facts(verdict, INFO)

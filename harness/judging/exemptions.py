@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
+from splitbrain.guarantees.explain import Explanation, RunGuarantees
 from splitbrain.harness.health import replicas
 from splitbrain.harness.health.exemptions import END_OF_RUN, Exemption, leaves_no_majority, may_stay_down, to_ns
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
@@ -20,7 +21,6 @@ from splitbrain.harness.health.recovery import LIVENESS
 from splitbrain.history import History
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import STABILITY, Servers
-from splitbrain.promises.explain import Explanation, RunPromises
 from splitbrain.verdicts.anomalies import count_findings, number_anomalies
 from splitbrain.verdicts.guarantees import EVENTUAL
 from splitbrain.verdicts.result import Finding
@@ -36,7 +36,7 @@ class CheckedRun:
 
     Attributes:
         servers: What the harness saw of the servers; None if that is missing.
-        promises: What the system guarantees with the run's settings; None if it does not say.
+        guarantees: What the system guarantees with the run's settings; None if it does not say.
     """
 
     plan: Plan
@@ -44,7 +44,7 @@ class CheckedRun:
     faults: Sequence[FaultWindow]
     verdicts: Sequence[Verdict]
     servers: Servers | None = None
-    promises: RunPromises | None = None
+    guarantees: RunGuarantees | None = None
 
     @cached_property
     def anomalies(self) -> list[Anomaly]:
@@ -67,11 +67,11 @@ class CheckedRun:
 
     def explain(self, finding: Finding, at_ns: float = END_OF_RUN) -> Explanation | None:
         """Say whether the system rules out a finding under the faults up to a time; None if it does not say."""
-        if self.promises is None:
+        if self.guarantees is None:
             return None
         # A fault without evidence may have struck all the same.
         begun = {fault.kind: fault.facts for fault in self.faults if fault.start_ns <= at_ns}
-        return self.promises.explain_anomaly(self.promises.match_faults(begun), finding.kind, finding.guarantees)
+        return self.guarantees.explain_anomaly(self.guarantees.match_faults(begun), finding.kind, finding.guarantees)
 
     @cached_property
     def _last_client_event_ns(self) -> int:
@@ -84,11 +84,11 @@ def _weak_settings(run: CheckedRun) -> Iterator[Exemption]:
     first_starts_ns = {fault.kind: fault.start_ns for fault in reversed(run.faults)}
     for finding in count_findings(run.verdicts):
         in_the_end = run.explain(finding)
-        if in_the_end is None or in_the_end.promised:
+        if in_the_end is None or in_the_end.guaranteed:
             continue
         for time_ns in sorted({0, *first_starts_ns.values()}):
             explanation = run.explain(finding, time_ns)
-            if explanation is None or not explanation.promised:
+            if explanation is None or not explanation.guaranteed:
                 yield Exemption(reason=in_the_end.reason, kinds=(finding.kind.name,), from_ns=time_ns)
                 break
 
@@ -96,8 +96,8 @@ def _weak_settings(run: CheckedRun) -> Iterator[Exemption]:
 def _voiding_faults(run: CheckedRun) -> Iterator[Exemption]:
     """Anomalies after a fault that voids the guarantees, such as a damaged file, are unclear."""
     for fault in run.faults:
-        if fault.facts.voids_promises:
-            reason = f"no system promises anything after {fault.id}"
+        if fault.facts.voids_guarantees:
+            reason = f"no system guarantees anything after {fault.id}"
             yield Exemption(reason=reason, effect="unclear", from_ns=fault.start_ns)
 
 
@@ -117,7 +117,7 @@ def _lost_majority(run: CheckedRun) -> Iterator[Exemption]:
     down = [node for node in nodes if may_stay_down(node, run.faults, exits)]
     if leaves_no_majority(down, nodes):
         kinds = {anomaly.name for anomaly in run.anomalies if anomaly.guarantee == "availability"}
-        damaging = [fault for fault in run.faults if fault.facts.damage != "none" or fault.facts.voids_promises]
+        damaging = [fault for fault in run.faults if fault.facts.damage != "none" or fault.facts.voids_guarantees]
         from_ns = min((fault.start_ns for fault in damaging), default=0)
         reason = f"{', '.join(down)} may stop after what the faults did"
         yield Exemption(reason=reason, effect="unclear", kinds=kinds, from_ns=from_ns)

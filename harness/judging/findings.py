@@ -7,15 +7,15 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from splitbrain.guarantees.explain import Explanation
 from splitbrain.harness.health.exemptions import Exemption, pick_exemption
 from splitbrain.harness.judging.exemptions import CheckedRun
-from splitbrain.promises.explain import Explanation
 from splitbrain.verdicts.anomalies import (
     count_findings,
     count_symptoms,
     list_symptoms,
     number_anomalies,
-    rank_by_promise,
+    rank_by_guarantee,
 )
 from splitbrain.verdicts.guarantees import TRANSACTIONS
 from splitbrain.verdicts.result import Finding
@@ -33,7 +33,7 @@ def list_findings(run: CheckedRun) -> list[Finding]:
     for finding in exempted:
         exemption = _find_exemption(run, [anomaly for anomaly in run.anomalies if anomaly.name == finding.kind.name])
         findings.append(_with_exemption(_with_explanation(finding, run.explain(finding)), exemption))
-    return sorted(findings, key=rank_by_promise)
+    return sorted(findings, key=rank_by_guarantee)
 
 
 def explain_symptoms(run: CheckedRun, findings: Sequence[Finding]) -> list[Finding]:
@@ -51,17 +51,17 @@ def explain_symptoms(run: CheckedRun, findings: Sequence[Finding]) -> list[Findi
 def breaks_guarantee(run: CheckedRun) -> bool:
     """Whether the system's table of guarantees rules out one of the anomalies, even under all the run's faults."""
     explanations = map(run.explain, count_findings(run.verdicts))
-    return any(explanation is not None and explanation.promised for explanation in explanations)
+    return any(explanation is not None and explanation.guaranteed for explanation in explanations)
 
 
-def describe_unpromised(run: CheckedRun, findings: Sequence[Finding]) -> list[str]:
-    """Return a sentence for each broken guarantee that is not promised, unless one of the findings is a bug."""
-    if run.promises is None or any(finding.promised for finding in findings):
+def describe_unguaranteed(run: CheckedRun, findings: Sequence[Finding]) -> list[str]:
+    """Return a sentence for each broken guarantee that is not guaranteed, unless one of the findings is a bug."""
+    if run.guarantees is None or any(finding.guaranteed for finding in findings):
         return []
-    faults = run.promises.match_faults({fault.kind: fault.facts for fault in run.faults})
+    faults = run.guarantees.match_faults({fault.kind: fault.facts for fault in run.faults})
     level = run.plan.level or TRANSACTIONS
     broken = [level if name == TRANSACTIONS else name for name in _list_broken_guarantees(run.verdicts)]
-    return [sentence for name in broken if (sentence := run.promises.describe_unpromised(faults, name))]
+    return [sentence for name in broken if (sentence := run.guarantees.describe_unguaranteed(faults, name))]
 
 
 def _explain_counting(run: CheckedRun, finding: Finding) -> Finding:
@@ -69,7 +69,7 @@ def _explain_counting(run: CheckedRun, finding: Finding) -> Finding:
     proven_ns = min(run.find_proven_ns(anomaly) for anomaly in run.anomalies if anomaly.name == finding.kind.name)
     finding = _with_explanation(finding, run.explain(finding, proven_ns))
     in_the_end = run.explain(finding)
-    is_early = finding.promised and in_the_end is not None and not in_the_end.promised
+    is_early = finding.guaranteed and in_the_end is not None and not in_the_end.guaranteed
     return replace(finding, reason=EARLY) if is_early else finding
 
 
@@ -89,12 +89,12 @@ def _with_exemption(finding: Finding, exemption: Exemption | None) -> Finding:
     if exemption is None:
         return finding
     if exemption.effect == "unclear":
-        return replace(finding, promised=False, is_unclear=True, reason=exemption.reason, option="", remedy="")
-    return replace(finding, promised=False, reason=exemption.reason)
+        return replace(finding, guaranteed=False, is_unclear=True, reason=exemption.reason, option="", remedy="")
+    return replace(finding, guaranteed=False, reason=exemption.reason)
 
 
 def _list_broken_guarantees(verdicts: Sequence[Verdict]) -> list[str]:
-    """Return the broken guarantees that a system can promise. It promises TRANSACTIONS as a whole, not each level."""
+    """Return the broken guarantees that a system can guarantee. It guarantees TRANSACTIONS as a whole, not each level."""
     broken = []
     for verdict in verdicts:
         answers = answers_by_guarantee([verdict])

@@ -28,7 +28,7 @@ from splitbrain.harness.health.statistics import Statistics
 from splitbrain.harness.judging import outcome, results
 from splitbrain.harness.judging.early_proofs import find_early_violations
 from splitbrain.harness.judging.exemptions import CheckedRun
-from splitbrain.harness.judging.findings import breaks_guarantee, describe_unpromised, explain_symptoms, list_findings
+from splitbrain.harness.judging.findings import breaks_guarantee, describe_unguaranteed, explain_symptoms, list_findings
 from splitbrain.harness.judging.verifying import verify_verdicts
 from splitbrain.harness.judging.without_reads import UndecidedError, find_hidden_violations
 from splitbrain.history import History
@@ -57,8 +57,8 @@ def judge(
 
     Args:
         budget: The time for all checkers and verifiers together.
-        run: What else is known, if the history is that of one of our runs. Then the servers, the logs and the promises
-            are judged too, and whether the run tested what it was meant to.
+        run: What else is known, if the history is that of one of our runs. Then the servers, the logs and the
+            guarantees are judged too, and whether the run tested what it was meant to.
         title: The title of the result, such as the name of the file. A run has the title of its plan.
         verify: How many certificates to verify: "quick", "all" or "none". See `verify_verdicts`.
     """
@@ -103,7 +103,7 @@ def _sum_up_run(
         servers=run.servers,
         unread_logs=run.unread_logs,
         checked={name for verdict in verdicts if verdict.role == "guarantee" for name in verdict.guarantees},
-        untested_promises=run.untested_promises,
+        untested_guarantees=run.untested_guarantees,
         caveats=list(dict.fromkeys(verdict.caveat for verdict in verdicts if verdict.caveat)),
     )
     claims = weigh_claims(recorded, run.requirements)
@@ -114,7 +114,7 @@ def _sum_up_run(
         faults=recorded.faults,
         verdicts=(*verdicts, *_check_cluster(recorded), outcome.sum_up_claims(claims, errors, recorded)),
         servers=run.servers,
-        promises=run.promises,
+        guarantees=run.guarantees,
     )
     checked = _check_again(checked, checkers, budget, compares_by_reading=run.compares_by_reading)
     findings = list_findings(checked)
@@ -122,13 +122,13 @@ def _sum_up_run(
     decision = outcome.decide(checked.verdicts, findings, run.failure, untested=untested)
 
     title = results.format_title(plan)
-    unpromised = describe_unpromised(checked, findings)
+    unguaranteed = describe_unguaranteed(checked, findings)
     result = results.build_result(
         history, checked.verdicts, decision, title, recorded.faults, plan.nemesis, recorded.recovery_times
     )
     return msgspec.structs.replace(
         result,
-        headline=results.write_run_headline(decision, recorded.faults, claims, run.unchecked, unpromised),
+        headline=results.write_run_headline(decision, recorded.faults, claims, run.unchecked, unguaranteed),
         findings=tuple(findings),
         symptoms=tuple(explain_symptoms(checked, findings)),
         plan=msgspec.to_builtins(plan.masked()),
@@ -159,7 +159,7 @@ def _check_again(
     """Add the bugs that exempted anomalies hide: those behind stale reads, and those from before an exemption."""
     verdicts = list(run.verdicts)
     try:
-        if run.anomalies and run.promises is not None and not breaks_guarantee(run):
+        if run.anomalies and run.guarantees is not None and not breaks_guarantee(run):
             hidden = find_hidden_violations(run.history, checkers, budget, compares_by_reading=compares_by_reading)
             verdicts.extend(hidden)
             extended = replace(run, verdicts=tuple(verdicts))

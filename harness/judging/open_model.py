@@ -32,7 +32,7 @@ def judge_by_any_model(history: History, judge: Callable[[History], Judged]) -> 
     try:
         ordered, result = judge(variants[0])
         if result.outcome == "valid":
-            note = f"No model was given. {strongest} holds, which promises at least as much as {' or '.join(weaker)}."
+            note = f"No model was given. {strongest} holds, which guarantees at least as much as {' or '.join(weaker)}."
         elif not _has_null_reads(history) and all(judge(other)[1].outcome == result.outcome for other in variants[1:]):
             note = f"No model was given. This is the verdict of {strongest}, and also of {' and '.join(weaker)}."
         else:

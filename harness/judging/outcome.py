@@ -95,7 +95,7 @@ def decide(
     """
     failed = None if failure is None else ExplainedOutcome(failure.outcome, escape_unencodable(failure.reason))
     invalid = [verdict for verdict in verdicts if verdict.answer == "invalid"]
-    are_all_exempted = bool(findings) and all(finding.promised is False for finding in findings)
+    are_all_exempted = bool(findings) and all(finding.guaranteed is False for finding in findings)
     unclear = [finding for finding in findings if finding.is_unclear]
     is_violation = bool(invalid) and not (are_all_exempted and unclear)
 

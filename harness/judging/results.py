@@ -207,9 +207,9 @@ def write_run_headline(
     faults: Sequence[FaultWindow],
     claims: Sequence[Claim],
     unchecked: Sequence[str],
-    unpromised: Sequence[str],
+    unguaranteed: Sequence[str],
 ) -> str:
-    """State the outcome of a run, and what it did not test. `unpromised` are the sentences on expected anomalies."""
+    """State the outcome of a run, and what it did not test. `unguaranteed` are the sentences on expected anomalies."""
     if decision.failure is not None and decision.outcome != "violation":
         return f"{decision.clause}."
     sentences = [_describe_outcome(decision, faults)]
@@ -222,7 +222,7 @@ def write_run_headline(
     if decision.failure is not None:
         sentences.append("Then the run failed.")
     if decision.outcome == "violation":
-        sentences += unpromised
+        sentences += unguaranteed
     return " ".join(sentences)
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from splitbrain.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, Run
 from splitbrain.base.errors import UsageError
 from splitbrain.checkers.core.protocol import Checker
+from splitbrain.guarantees.explain import RunGuarantees
 from splitbrain.harness.health.exits import find_allowed_exits, find_damaged_nodes
 from splitbrain.harness.health.log_pattern import PATTERN, LogPattern
 from splitbrain.harness.health.recorded_run import Requirement
@@ -16,7 +17,6 @@ from splitbrain.history import History
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.servers import Servers, excuse_kills, read_servers
 from splitbrain.plan import Plan
-from splitbrain.promises.explain import RunPromises
 from splitbrain.verdicts.verdict import Outcome
 
 if TYPE_CHECKING:
@@ -40,11 +40,11 @@ class RunFacts:
         log_checkers: The checker of the nodes' logs; empty if no node has logs.
         unread_logs: The nodes whose log could not be read.
         failure: How the run itself failed, if it did.
-        promises: They say which anomalies are bugs; None if the system does not say.
+        guarantees: They say which anomalies are bugs; None if the system does not say.
         compares_by_reading: See `System.compares_by_reading`.
         repeat: The command that repeats the run.
         unchecked: Guarantees that the workload is usually judged by, and this run is not.
-        untested_promises: Declared promises that no checker judges, each with the options that would test it.
+        untested_guarantees: Declared guarantees that no checker judges, each with the options that would test it.
         blind_spots: The classes of bugs that the run's environment could not show, as sentences.
         requirements: The evidence that its monitors need, each with its name.
     """
@@ -54,17 +54,17 @@ class RunFacts:
     log_checkers: Sequence[Checker] = ()
     unread_logs: Sequence[str] = ()
     failure: Failure | None = None
-    promises: RunPromises | None = None
+    guarantees: RunGuarantees | None = None
     compares_by_reading: bool = False
     repeat: str = ""
     unchecked: Sequence[str] = ()
-    untested_promises: Mapping[str, str] = field(default_factory=dict)
+    untested_guarantees: Mapping[str, str] = field(default_factory=dict)
     blind_spots: tuple[str, ...] = ()
     requirements: Sequence[tuple[str, Requirement]] = ()
 
 
 def read_run_facts(run: Run, plan: Plan, system: System, history: History, failure: Failure | None) -> RunFacts:
-    """Read what a run recorded of its servers and their logs. The fields about promises are left empty.
+    """Read what a run recorded of its servers and their logs. The fields about guarantees are left empty.
 
     Args:
         system: Says which lines of a log show a crash.

@@ -21,7 +21,7 @@ from splitbrain.verdicts.guarantees import LEVELS, is_isolation_level
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
     from splitbrain.checkers.models import Model
-    from splitbrain.promises.table import PromiseTable
+    from splitbrain.guarantees.table import GuaranteeTable
 
 
 def check_guarantee_names(names: Sequence[str]) -> None:
@@ -166,10 +166,10 @@ def suite_of(header: Header, functions: Collection[str] = ()) -> list[Checker]:
     return [Linearizability(header.model)]
 
 
-def judged_guarantees(workload: str, promises: PromiseTable) -> tuple[str, ...]:
-    """Return the promised guarantees that the checkers of the named workload judge."""
+def judged_guarantees(workload: str, guarantees: GuaranteeTable) -> tuple[str, ...]:
+    """Return the guaranteed guarantees that the checkers of the named workload judge."""
     plugin = registry.load("workloads", workload)
     options = {option.name: option.default for option in plugin.options}
     checkers = plugin.checkers(Plan(workload=workload, options=options))
     judged = {name for checker in checkers for name in checker.info.judged}
-    return tuple(guarantee for guarantee in promises.guarantees if guarantee in judged)
+    return tuple(guarantee for guarantee in guarantees.guarantees if guarantee in judged)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from splitbrain.guarantees.table import Break, GuaranteeTable, stale_reads
 from splitbrain.harness.clients.http import JsonStream, open_http, request_json
 from splitbrain.harness.products.faults import failover_fault, product_fault
 from splitbrain.harness.products.key_value import KeyValue, Pauses, Refused
@@ -15,7 +16,6 @@ from splitbrain.interfaces.product_protocol import Digest, Members, Node, Start,
 from splitbrain.interfaces.protocols import Option
 from splitbrain.interfaces.system import LARGE_VALUE, Recipe, System
 from splitbrain.interfaces.upgrades import Upgrades
-from splitbrain.promises.table import Break, PromiseTable, stale_reads
 
 __all__ = [
     "LARGE_VALUE",
@@ -23,6 +23,7 @@ __all__ = [
     "Condition",
     "Digest",
     "Elastic",
+    "GuaranteeTable",
     "JsonStream",
     "KeyValue",
     "Lifecycle",
@@ -30,7 +31,6 @@ __all__ = [
     "Node",
     "Option",
     "Pauses",
-    "PromiseTable",
     "Recipe",
     "Refused",
     "Sql",

@@ -53,7 +53,7 @@ PREPARE_S: Final = 10.0
 READ_REPLICA_S: Final = 2.0
 LEVELS: Final = ("read-committed", "repeatable-read", "serializable")
 SQL_VARIES: Final = {"isolation": LEVELS[::-1], "read": ("auto", "replica")}
-"""What hunts try, the strongest promise first."""
+"""What hunts try, the strongest guarantee first."""
 READ_OPTION: Final = Option(
     name="read",
     default="auto",

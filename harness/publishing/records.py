@@ -233,7 +233,7 @@ def _list_findings(result: Result) -> Iterator[RecordedAnomaly]:
         identities = dict.fromkeys(anomaly.identity for anomaly in anomalies if anomaly.name == name)
         for identity in identities or [name]:
             yield RecordedAnomaly(
-                anomaly=identity, headline=finding.headline, text=finding.text, promised=finding.promised
+                anomaly=identity, headline=finding.headline, text=finding.text, guaranteed=finding.guaranteed
             )
 
 

@@ -168,7 +168,7 @@ class Auditor:
         self._reader: Reader = ClientReader(self._clients, read_f, workload.header(plan).model)
         if system.can_read_replicas():
             self._reader = ProductReader(system, system.members_of(cluster), options, key_prefix)
-        # Eventual consistency is promised of every node, also of one that has shown no data yet.
+        # Eventual consistency is guaranteed of every node, also of one that has shown no data yet.
         are_all_replicas = is_declared or read_f == READ_REPLICA or EVENTUAL in plan.check
         replicas = set(cluster.nodes if are_all_replicas else ())
         self._comparer: Comparer = KeyComparer(

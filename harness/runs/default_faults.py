@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, find_scenario, list_feasible
-from splitbrain.harness.runs.promises import ResolvedTest, find_promised, may_kill_all
+from splitbrain.harness.runs.guarantees import ResolvedTest, find_guaranteed, may_kill_all
 from splitbrain.interfaces.protocols import CLIENTS
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import FAULT_FIELDS
@@ -84,8 +84,8 @@ def with_default_faults(test: ResolvedTest, available: Collection[str]) -> Plan:
     if plan.nodes == 1 or not set(NEEDED).issubset(kinds):
         return plan
     if "power" in kinds:
-        gives_up_promises = find_promised(test, ["power"]) != find_promised(test, [])
-        if gives_up_promises:
+        gives_up_guarantees = find_guaranteed(test, ["power"]) != find_guaranteed(test, [])
+        if gives_up_guarantees:
             kinds.remove("power")
 
     scenarios = _choose_scenarios(kinds, nodes=plan.nodes, keeps_data=may_kill_all(test), has_roles=plan.has_roles)

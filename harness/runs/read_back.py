@@ -12,8 +12,8 @@ from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.loading import read_within
 from splitbrain.harness.judging.results import build_failed_result
 from splitbrain.harness.judging.run_facts import Failure, read_run_facts
+from splitbrain.harness.runs.guarantees import find_untested_guarantees, guarantees_of
 from splitbrain.harness.runs.monitors.catalogue import choose_monitors
-from splitbrain.harness.runs.promises import find_untested_promises, promises_of
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.history import History
@@ -48,11 +48,11 @@ def read_and_judge(
     blind_spots = run.read_optional(BLIND_SPOTS_FILE).decode(errors="replace").splitlines()
     facts = replace(
         read_run_facts(run, test.plan, test.system, history, failure),
-        promises=promises_of(test.plan, test.system),
+        guarantees=guarantees_of(test.plan, test.system),
         compares_by_reading=test.system.compares_by_reading,
         repeat=repeat_command(test.plan),
         unchecked=find_unchecked(test),
-        untested_promises=find_untested_promises(test),
+        untested_guarantees=find_untested_guarantees(test),
         blind_spots=tuple(blind_spots),
         requirements=[pair for monitor in choose_monitors(test.plan) for pair in monitor.requirements.items()],
     )

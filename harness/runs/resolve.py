@@ -34,7 +34,7 @@ from splitbrain.harness.faults.targets import with_nodes_for_services
 from splitbrain.harness.judging import suites
 from splitbrain.harness.products.custom_server import CustomServer
 from splitbrain.harness.products.placeholders import refuse_in_client
-from splitbrain.harness.runs import promises
+from splitbrain.harness.runs import guarantees
 from splitbrain.harness.runs.custom_faults import check_custom_faults, declare_custom_faults
 from splitbrain.harness.runs.default_faults import (
     NEEDED,
@@ -226,7 +226,7 @@ def resolve_stored(run: Run) -> Test:
 
 
 def find_system(name: str) -> System:
-    """Look up the system of a stored run. One that is not installed here promises nothing and has no log patterns."""
+    """Look up the system of a stored run. One that is not installed here guarantees nothing and has no log patterns."""
     try:
         system: System = registry.load("systems", name)
     except PlanError:
@@ -314,7 +314,7 @@ def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, 
     if not isinstance(system, Simulated):
         defaults.setdefault("on", "docker")
         defaults.setdefault("time_limit_s", system.lifecycle.run_s)
-    best_workload = "txn" if given.level else promises.choose_workload(given.check)
+    best_workload = "txn" if given.level else guarantees.choose_workload(given.check)
     if best_workload == "session" and defaults.get("workload") == "register":
         defaults["workload"] = best_workload  # it needs no other operations
     elif best_workload:
@@ -367,15 +367,15 @@ def _complete_plan(selection: Selection, *, nodes_are_set: bool) -> Plan:
     plan = draw_choices(with_nodes_for_services(plan))
     _check_numbers(plan)
     _check_passwords(plan)
-    promises.check_names(plan)
-    level = promises.choose_level(plan, selection.system, selection.workload)
+    guarantees.check_names(plan)
+    level = guarantees.choose_level(plan, selection.system, selection.workload)
     return msgspec.structs.replace(plan, level=level or _find_level_of_url(plan, selection))
 
 
 def _find_level_of_url(plan: Plan, selection: Selection) -> str:
-    """Return the isolation level that the clients of a URL ask for, if nothing else says what is promised."""
+    """Return the isolation level that the clients of a URL ask for, if nothing else says what is guaranteed."""
     clients = find_url_clients(plan.options)
-    is_declared = bool(plan.check) or selection.system.promises is not None
+    is_declared = bool(plan.check) or selection.system.guarantees is not None
     if clients is None or is_declared or not suites.is_transactional(selection.workload.header(plan).model):
         return ""
     return clients.find_level(unprefix_options(plan.options, selection.system.name))
@@ -451,7 +451,7 @@ def can_stop_early(test: Test) -> bool:
 def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
     """Return the checkers for the guarantees that the plan names, or else those of its workload."""
     if plan.check:
-        return tuple(promises.choose_checkers(plan, workload))
+        return tuple(guarantees.choose_checkers(plan, workload))
     return tuple({checker.info.name: checker for checker in workload.checkers(plan)}.values())
 
 

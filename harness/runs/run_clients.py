@@ -7,7 +7,7 @@ from functools import partial
 from splitbrain.harness.clients.fresh_keys import UNSUPPORTED, FreshKeys
 from splitbrain.harness.clients.urls import is_program
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
-from splitbrain.harness.runs.promises import judges_sessions
+from splitbrain.harness.runs.guarantees import judges_sessions
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.unrecorded import UnrecordedClients
 from splitbrain.interfaces.protocols import Client, Cluster

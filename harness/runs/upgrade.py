@@ -25,7 +25,7 @@ from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.products.custom_server import CANNOT_RUN, CustomServer
-from splitbrain.harness.runs.promises import ResolvedTest, may_kill_all
+from splitbrain.harness.runs.guarantees import ResolvedTest, may_kill_all
 from splitbrain.history.circumstances import LEADER
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.servers import ServerExit

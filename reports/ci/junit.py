@@ -2,7 +2,7 @@
 
 Results map to JUnit as follows:
 
-    failure   a checker shows that a promise was broken
+    failure   a checker shows that a guarantee was broken
     error     a checker could not decide, nothing was really tested, or the run itself failed
     skipped   a guarantee was not checked or not tested, or an advisory checker could not decide
 

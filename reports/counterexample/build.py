@@ -214,22 +214,22 @@ def _explain_group(result: Result, group: AnomalyGroup) -> Why | None:
             if finding.is_unclear:
                 reason = sanitize(finding.reason)
                 text = f"This is neither a bug nor a pass: {reason}."
-                return Why(promised=False, text=text, reason=reason, is_unclear=True)
-            return _format_why(finding.promised, finding.reason, finding.option, finding.remedy)
+                return Why(guaranteed=False, text=text, reason=reason, is_unclear=True)
+            return _format_why(finding.guaranteed, finding.reason, finding.option, finding.remedy)
     return None
 
 
-def _format_why(promised: bool | None, reason: str, option: str, remedy: str) -> Why | None:
-    if promised is None:
+def _format_why(guaranteed: bool | None, reason: str, option: str, remedy: str) -> Why | None:
+    if guaranteed is None:
         return None
     reason = sanitize(reason)
-    if promised:
-        return Why(promised=True, text="This is a bug: the configuration promises it.", reason=reason)
+    if guaranteed:
+        return Why(guaranteed=True, text="This is a bug: the configuration guarantees it.", reason=reason)
     if not remedy:
-        return Why(promised=False, text=f"This configuration does not promise it: {reason}.", reason=reason)
+        return Why(guaranteed=False, text=f"This configuration does not guarantee it: {reason}.", reason=reason)
     option = sanitize(option, limit=80)
     remedy = sanitize(remedy, limit=80)
-    return Why(promised=False, text=f"With {option}, {reason}.", reason=reason, option=option, remedy=remedy)
+    return Why(guaranteed=False, text=f"With {option}, {reason}.", reason=reason, option=option, remedy=remedy)
 
 
 def _find_first_sentence(result: Result, group: AnomalyGroup) -> str:

@@ -80,7 +80,7 @@ def _make_group(finding: Finding, result: Result) -> AnomalyGroup:
         name=kind.name,
         guarantee=anomalies[0].guarantee if anomalies else "",
         checker=finding.checker,
-        promises=finding.guarantees,
+        guarantees=finding.guarantees,
         keys=_list_distinct_keys(anomaly.key for anomaly in anomalies),
         ops=tuple(index for index in indices if index != NO_OPERATION),
         limit=describe_count_limit(listed[0].verdict) if listed else "",

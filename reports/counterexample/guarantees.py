@@ -58,7 +58,7 @@ def find_gap(guarantees: Collection[str], result: Result) -> Gap | None:
 
 def _list_requested(result: Result) -> list[str]:
     requested: list[str] = []
-    for names in (result.plan.get("check"), result.plan.get("promises")):
+    for names in (result.plan.get("check"), result.plan.get("guarantees")):
         if isinstance(names, list | tuple):
             requested += map(str, names)
     return requested

@@ -218,15 +218,15 @@ class Why(msgspec.Struct, frozen=True, omit_defaults=True):
     """Whether the system declares that it keeps the broken guarantee.
 
     Attributes:
-        promised: whether the guarantee holds in this configuration under these faults; then the anomaly is a bug.
+        guaranteed: whether the guarantee holds in this configuration under these faults; then the anomaly is a bug.
         text: one sentence.
         reason: the system's own reason why the guarantee holds or does not.
-        option: the setting that gives the promise up, such as "--replication async".
-        remedy: the setting that would keep the promise.
+        option: the setting that gives the guarantee up, such as "--replication async".
+        remedy: the setting that would keep the guarantee.
         is_unclear: whether the anomaly is neither a bug nor expected.
     """
 
-    promised: bool
+    guaranteed: bool
     text: str
     reason: str = ""
     option: str = ""
@@ -256,7 +256,7 @@ class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True
 
     Attributes:
         name: the kind of anomaly: "lost-write".
-        guarantee: the promise that they break.
+        guarantee: the guarantee that they break.
         checker: the checker that found them.
         count: how many there are.
         at_least: whether there may be more.
@@ -264,7 +264,7 @@ class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True
         headline: the headline of a run whose worst finding this is: "Acknowledged writes were lost".
         text: a summary: "856 of 2,923 acknowledged writes are gone".
         phrase: the words of the summary after the count.
-        promises: the names under which a system may promise that this does not happen, the most exact first.
+        guarantees: the names under which a system may guarantee that this does not happen, the most exact first.
         cause: what all of them have in common: "all acknowledged by a leader that was cut off"; "" for nothing.
         more: what else is known: "another 825 were deleted, but later writes cover them".
         keys: the objects concerned, as far as they are known.
@@ -280,7 +280,7 @@ class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True
     headline: str = ""
     text: str = ""
     phrase: str = ""
-    promises: tuple[str, ...] = ()
+    guarantees: tuple[str, ...] = ()
     at_least: bool = False
     limit: str = ""
     cause: str = ""
@@ -320,7 +320,7 @@ class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tr
         operations: the example's operations, by time.
         links: for a cycle of transactions, why each comes before the next.
         nodes: a row for each node of the cluster.
-        why: what the configuration does not promise, or that this is a bug; None when the system does not say.
+        why: what the configuration does not guarantee, or that this is a bug; None when the system does not say.
         tried: what experiments showed about the cause, as sentences; empty if none were made.
         forced_kills: a sentence for each kill that was no fault of the plan, such as at the end of a slow stop.
         groups: all anomalies by kind, the most serious first.

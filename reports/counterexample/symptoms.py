@@ -42,7 +42,7 @@ def regroup(
             continue
         # A symptom takes over the guarantees and the keys of the group that it stands for.
         group = groups_by_name.get(symptom.anomaly) or AnomalyGroup(
-            name=name, guarantee=symptom.guarantee, checker=finding.checker, promises=finding.guarantees
+            name=name, guarantee=symptom.guarantee, checker=finding.checker, guarantees=finding.guarantees
         )
         group = _recount(group, finding)
         examples = list(_list_examples(operations, symptom, anomalies))

@@ -239,7 +239,7 @@ def _format_log_line(counterexample: Counterexample, wrapper: _LineWrapper) -> l
 
 
 def _format_cause(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
-    """Say what we had to kill, whether the configuration promises the broken guarantee, and what experiments showed."""
+    """Say what we had to kill, whether the configuration guarantees the broken guarantee, and what experiments showed."""
     lines = wrapper.label_list("killed", counterexample.forced_kills, max_lines=2)
     if counterexample.why is not None:
         lines += wrapper.label("why", counterexample.why.text, max_lines=2)

@@ -24,9 +24,9 @@ BETWEEN_NIGHTS: Final = timedelta(hours=12)
 Expect = Literal["holds", "shows", "may break"]
 """What a night expects of a configuration.
 
-- "holds": no run shows a violation, not even of a guarantee that the system does not promise.
+- "holds": no run shows a violation, not even of a guarantee that the system does not guarantee.
 - "shows": some run shows one of certain anomalies.
-- "may break": a run may show what the system does not promise.
+- "may break": a run may show what the system does not guarantee.
 """
 
 
@@ -37,14 +37,14 @@ class RecordedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True):
         anomaly: Its name, "lost-write", with its signature if it has one: "server-exit: panic: the log is empty".
         headline: Such as "Acknowledged writes were lost".
         text: Such as "856 of 2,923 acknowledged writes are gone".
-        promised: Whether the configuration promises that this does not happen; None if the system does not say.
+        guaranteed: Whether the configuration guarantees that this does not happen; None if the system does not say.
         failed: How many runs show it, where the record stands for several.
     """
 
     anomaly: str
     headline: str
     text: str = ""
-    promised: bool | None = None
+    guaranteed: bool | None = None
     failed: int = 1
 
     @property
@@ -171,8 +171,8 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         """Say why one of its findings does not count; "" if it counts."""
         if found.kind in self.finds:
             return "the night expects it"
-        if found.promised is False and self.expect != "holds":
-            return "the configuration does not promise it"
+        if found.guaranteed is False and self.expect != "holds":
+            return "the configuration does not guarantee it"
         return ""
 
     def to_line(self) -> bytes:

@@ -5,13 +5,13 @@
 | new | fails in the newest night, and not in the 29 nights before; or it was resolved (a *regression*) |
 | open | failed before, and is neither marked nor resolved |
 | flaky | open, and since it began some runs of the same plan passed |
-| known | the configuration does not promise it, the night expects it, or somebody marked it |
+| known | the configuration does not guarantee it, the night expects it, or somebody marked it |
 | resolved | failed before, but not in the last 10 nights that tested it |
 | untested | most runs of one of its plans prove nothing in the newest night, or none shows what it should |
 
 Only nights with runs count. A night without runs is not evidence, so a weekend makes nothing new.
 
-A finding that fails is new until there is evidence for a milder state: a mark or a missing promise for "known", a
+A finding that fails is new until there is evidence for a milder state: a mark or a missing guarantee for "known", a
 failure on an earlier day for "open", ten nights of decided runs for "resolved". Repeating a night is no earlier day.
 """
 
@@ -255,7 +255,7 @@ def _triage_anomalies(
             if finding is not None:
                 candidates.append(finding)
         if candidates:
-            # Take the one that failed last. Within a night, an allowed failure must not hide a broken promise.
+            # Take the one that failed last. Within a night, an allowed failure must not hide a broken guarantee.
             yield max(candidates, key=lambda finding: (finding.last, finding.state in URGENT))
 
 

@@ -134,7 +134,7 @@ def warn_unless_loaded(system: str) -> None:
         if is_file(system):
             load(system)
     except PlanError as error:
-        sys.stderr.write(escape_line(f"note: The system's promises and log patterns are left out. {error}") + "\n")
+        sys.stderr.write(escape_line(f"note: The system's guarantees and log patterns are left out. {error}") + "\n")
 
 
 def describe_failure(error: BaseException) -> str:

@@ -70,7 +70,7 @@ class Guess(NamedTuple):
     Attributes:
         candidates: Empty if no model has its functions.
         ambiguity: Why none is chosen, as a clause; "" if there is exactly one, or none at all.
-        is_ranked: Whether one of the candidates is certainly meant, and the first promises all that the others do.
+        is_ranked: Whether one of the candidates is certainly meant, and the first guarantees all that the others do.
     """
 
     candidates: tuple[str, ...] = ()

@@ -73,7 +73,7 @@ class Lifecycle:
         recover_s: The limit from the end of the last fault until the whole cluster is ready again.
         stop_s: The limit from the stop signal until a server has exited. Then it is killed.
         are_estimates: Whether the limits are guesses, which a busy machine may exceed, and not what the system
-            promises. Then only a server that stays away far longer than both `recover_s` and `start_s` is blamed.
+            guarantees. Then only a server that stays away far longer than both `recover_s` and `start_s` is blamed.
         elect_s: How long it takes until a new leader serves after the old one is gone. It sets the pace of faults.
         elects: Whether it replaces a leader by itself. If not, no fault waits longer than `elect_s` for a successor.
         may_lose_majority: Whether it serves again by itself after a majority was down. If not, a hunt draws no

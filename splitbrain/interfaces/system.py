@@ -46,7 +46,7 @@ from splitbrain.interfaces.upgrades import Upgrades, is_version, parse_version
 from splitbrain.plan import Plan, Setting
 
 if TYPE_CHECKING:
-    from splitbrain.promises.table import PromiseTable
+    from splitbrain.guarantees.table import GuaranteeTable
 
 STATUS_S: Final = 1.0
 """How long a node may take to report its status."""
@@ -124,7 +124,8 @@ class System:
         kept_directories: Directories below `Node.data` that a run keeps beside the node's logs. Copying needs the
             programs sh, test, find, wc, dd and base64 on the node. They are not searched for crashes.
         options: The system's own options.
-        varies: The values that `splitbrain hunt` tries for some of these options, by name; the strongest promise first.
+        varies: The values that `splitbrain hunt` tries for some of these options, by name; the strongest guarantee
+            first.
         operations: The `f` values that its clients understand; a family sets this. It may also list `LARGE_VALUE`
             and `SLOW_REQUEST`.
         value_bytes_max: The longest text that it takes as a value, if it lists `LARGE_VALUE`.
@@ -135,7 +136,7 @@ class System:
         compares_by_reading: Whether its client learns from a read that a compare-and-set must fail. Where reads may be
             stale, so may that answer.
         reads_ranges: Whether its transactions can read ranges of keys.
-        promises: What it promises in which configuration; None if it does not say.
+        guarantees: What it guarantees in which configuration; None if it does not say.
         nodes: The default number of nodes. A hunt may try others, unless `defaults` names a number.
         defaults: Fields of a plan for which the usual default does not suit this system, such as the workload.
             The usual environment is the simulation if the system has `program`, and else docker.
@@ -177,7 +178,7 @@ class System:
     why_no_proxy: str = ""
     compares_by_reading: bool = False
     reads_ranges: bool = False
-    promises: PromiseTable | None = None
+    guarantees: GuaranteeTable | None = None
     nodes: int = 3
     defaults: Mapping[str, Any] = EMPTY
     requested_version: str = ""

@@ -171,7 +171,7 @@ def merge_symptoms(result: Result) -> list[Finding]:
         if symptom.kind.name in merged_names:
             continue  # another checker has found it too
         same = remaining.get(symptom.anomaly or symptom.kind.name)
-        if same is not None and same.promised is not False and finding.promised is False:
+        if same is not None and same.guaranteed is not False and finding.guaranteed is False:
             continue  # an exempted symptom must not stand for anomalies that count
         merged_names.add(symptom.kind.name)
         original = remaining.get(symptom.anomaly)
@@ -186,12 +186,12 @@ def merge_symptoms(result: Result) -> list[Finding]:
         elif original is not None:
             del remaining[symptom.anomaly]
     # An anomaly that the settings allow must not hide a bug.
-    return sorted([*leading, *remaining.values()], key=rank_by_promise)
+    return sorted([*leading, *remaining.values()], key=rank_by_guarantee)
 
 
-def rank_by_promise(finding: Finding) -> int:
+def rank_by_guarantee(finding: Finding) -> int:
     """Sort bugs first, then what the system says nothing about, then unclear anomalies, and expected ones last."""
-    return 2 if finding.is_unclear else {True: 0, None: 1, False: 3}[finding.promised]
+    return 2 if finding.is_unclear else {True: 0, None: 1, False: 3}[finding.guaranteed]
 
 
 def _count_kind(verdicts: Sequence[Verdict], verdict: Verdict, anomalies: Sequence[Anomaly]) -> Finding:

@@ -76,8 +76,8 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
         damage: When a server that it hit may exit. "none": never. "while active": if it ran during the fault. "while
             recovering": also if it was started just after the fault. "until restarted": if it ran during the fault,
             at any time until its next start; it may also refuse to serve. "permanent": at any later time, and for good.
-        voids_promises: Whether no system promises anything once it has struck. What goes wrong from then on, on any
-            node, is reported as not promised.
+        voids_guarantees: Whether no system guarantees anything once it has struck. What goes wrong from then on, on any
+            node, is reported as not guaranteed.
         loses_unsynced: Whether its nodes lose power, and with it all data that they have not synced.
         noun: What one such fault is called, such as "power failure". Its plural ends in "s". Empty for "NAME fault".
         verbs: What a counterexample says about its nodes; null for the usual words of its effect.
@@ -90,7 +90,7 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
     loses_unsynced: bool = False
     noun: str = ""
     verbs: Verbs | None = None
-    voids_promises: bool = False
+    voids_guarantees: bool = False
     family: Family | None = None
 
     def find_family(self) -> Family:

@@ -232,8 +232,8 @@ def _walk_down(name: str, lattice: Lattice) -> Iterator[str]:
         yield from _walk_down(weaker, lattice)
 
 
-def find_covering(names: Sequence[str], promised: Collection[str]) -> str | None:
-    """Return the guarantee among the `promised` ones that covers one of `names`; None if there is none.
+def find_covering(names: Sequence[str], guaranteed: Collection[str]) -> str | None:
+    """Return the guarantee among the `guaranteed` ones that covers one of `names`; None if there is none.
 
     >>> find_covering(["counter"], {"linearizability", "durability"})
     'linearizability'
@@ -252,7 +252,7 @@ def find_covering(names: Sequence[str], promised: Collection[str]) -> str | None
         candidates += [EXACTLY_ONCE, "linearizability"]
     elif any(_follows_from_linearizability(name) for name in names):
         candidates.append("linearizability")
-    return next((name for name in candidates if name in promised), None)
+    return next((name for name in candidates if name in guaranteed), None)
 
 
 def _follows_from_linearizability(name: str) -> bool:

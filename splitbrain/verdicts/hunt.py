@@ -12,7 +12,7 @@ import msgspec
 from splitbrain.base.words import format_count, format_number
 from splitbrain.verdicts.verdict import FAILED, are_enough_decided, name_finding
 
-NOT_PROMISED: Final = "not promised"
+NOT_GUARANTEED: Final = "not guaranteed"
 NOT_RECOVERED: Final = "not recovered"
 """The outcomes that only the rounds of a hunt have; see `HuntReport.outcomes`."""
 MUCH_LEFT: Final = 0.25
@@ -34,7 +34,7 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
         anomaly, signature, guarantee, sentence: As in `Anomaly`. A hunt may add a signature of its own.
         headline: What reports call the kind.
         counterexample_headline: The headline of that round's counterexample.
-        promised: True if it breaks a declared promise; None if the system does not say.
+        guaranteed: True if it breaks a declared guarantee; None if the system does not say.
         round: The number of that round, from 1.
         found_s: Seconds from the beginning of the hunt until that round was judged.
         means: The faults that took effect in that round, and its unusual values, in words.
@@ -51,7 +51,7 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
     headline: str
     counterexample_headline: str
     sentence: str
-    promised: bool | None
+    guaranteed: bool | None
     round: int
     found_s: float
     means: str
@@ -152,7 +152,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         ended_at_finding: Whether a finding ended it. What it had not tried yet is then of no interest.
         rounds, decided: How many rounds ended, and how many of them are evidence.
         outcomes: The rounds by outcome. Anomalies that the settings allow are set aside first. A round that went wrong
-            only in ways that an exemption makes unclear counts as "not promised".
+            only in ways that an exemption makes unclear counts as "not guaranteed".
             A round without a finding whose cluster did not serve again after its faults counts as "not recovered".
         operations, faults: Client operations, and faults that took effect, in all rounds.
         first_finding_s: The `found_s` of the first finding; None without one.

@@ -148,10 +148,10 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
         out_of: The total, as in "3 of 100 writes are gone"; 0 if there is none.
         checker: The checker that found most of them.
         guarantees: The guarantees that they break, the most exact first.
-        promised: True if the system promises that this does not happen, so that it is a bug. False if exemptions cover
-            all of them. Null if the system does not say.
+        guaranteed: True if the system guarantees that this does not happen, so that it is a bug. False if exemptions
+            cover all of them. Null if the system does not say.
         is_unclear: Whether an exemption makes it neither a bug nor expected.
-        reason: Why it is promised or exempted; "" if the system does not say.
+        reason: Why it is guaranteed or exempted; "" if the system does not say.
         option: The setting that allows it, such as "--replication async"; "" if no single one does.
         remedy: What to use instead of that setting, such as "--replication quorum".
     """
@@ -162,7 +162,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     out_of: int = 0
     checker: str
     guarantees: tuple[str, ...]
-    promised: bool | None = None
+    guaranteed: bool | None = None
     is_unclear: bool = False
     reason: str = ""
     option: str = ""

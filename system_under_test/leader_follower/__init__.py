@@ -3,7 +3,7 @@
 One node is the leader. It takes all writes, orders them by appending them to its write-ahead log, and sends that log to
 the followers. They apply it in the same order, and elect a new leader if the old one fails. Options choose how many
 nodes must store a write before the client gets its answer, how leaders are elected, and how reads are served. So the
-store can run with its promises kept, or with any of them broken.
+store can run with its guarantees kept, or with any of them broken.
 
 By default the protocol is Raft, whose "term" is called a generation here. Comments cite two sources:
 

@@ -9,8 +9,8 @@ The options:
   (`quorum`) or only the leader (`async`).
 - `election`: `raft`, `paxos` (who leads a generation is decided by single-decree Paxos), or `none`: the first node
   leads forever.
-- `lease`: whether followers promise the leader not to elect another for `lease_ms`, on the clock named. The leader
-  trusts that promise for a shorter time, so that it still holds if every clock is wrong by `drift_ppm`.
+- `lease`: whether followers guarantee the leader not to elect another for `lease_ms`, on the clock named. The leader
+  trusts that guarantee for a shorter time, so that it still holds if every clock is wrong by `drift_ppm`.
 - `read`: in which mode the clients of the harness read; see `reads.py`. `max_lag_ms` is for the mode `bounded`.
 - `members`: the initial members, comma-separated; the other nodes wait to be added. Empty: all.
 - `fencing`: whether a node refuses replication messages of an older generation, and writes of clients that know of a

@@ -21,7 +21,7 @@ from .client import StoreClient
 from .configuration import CHOICES, Configuration
 from .connection import ask_once
 from .core.commands import ARGUMENTS, STRING_CHARACTERS_MAX
-from .promises import PROMISES
+from .guarantees import GUARANTEES
 from .server.server import serve
 
 STATUS_TIMEOUT_S = 0.25
@@ -42,7 +42,7 @@ IMPORTED_MODULES = (
     "system_under_test",
 )
 """The modules of splitbrain that the server's `__main__` needs. They import nothing but the standard library."""
-CLIENT_FILES = ("admin.py", "client.py", "connection.py", "system.py", "promises.py")
+CLIENT_FILES = ("admin.py", "client.py", "connection.py", "system.py", "guarantees.py")
 """The modules of this package that are not copied to the nodes."""
 
 HELP = {
@@ -126,7 +126,7 @@ class LeaderFollower(System):
         are_estimates=True,
         crash_log=r"Traceback \(most recent call last\)|\bAssertionError\b",
     )
-    promises = PROMISES
+    guarantees = GUARANTEES
     events = EVENTS
     applies_in_order = True
     only_leader_answers = True  # unless followers serve reads

@@ -102,7 +102,9 @@ class WatchedPage:
 
     def drawn(self) -> None:
         """Wait for pending frames."""
-        self.page.evaluate("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(() => done())))")
+        self.page.evaluate(
+            "new GuaranteeStatus((done) => requestAnimationFrame(() => requestAnimationFrame(() => done())))"
+        )
 
     def window(self) -> tuple[float, float]:
         """The visible time range, in microseconds."""

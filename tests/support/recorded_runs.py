@@ -42,5 +42,5 @@ def analyze(run: Run) -> Result:
 
 def format_findings(result: Result) -> list[str]:
     """Write the findings as the table does."""
-    states = {each.kind.name: "unclear" if each.is_unclear else json.dumps(each.promised) for each in result.findings}
+    states = {each.kind.name: "unclear" if each.is_unclear else json.dumps(each.guaranteed) for each in result.findings}
     return sorted(f"{name}={state}" for name, state in states.items())

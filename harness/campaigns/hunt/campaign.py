@@ -47,7 +47,7 @@ from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import INCONCLUSIVE_CODE, CampaignResult, RunTally
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.publishing.records import read_counterexample
-from splitbrain.harness.runs.promises import uses_data_directory
+from splitbrain.harness.runs.guarantees import uses_data_directory
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Fields
 from splitbrain.reports.html.hunt_page import render_hunt
@@ -472,7 +472,7 @@ class Hunt(Campaign):
                 headline=broken.headline,
                 counterexample_headline=broken.headline if counterexample is None else counterexample.headline,
                 sentence=broken.sentence,
-                promised=broken.promised,
+                guaranteed=broken.guaranteed,
                 round=case.number,
                 found_s=round(seconds, 1),
                 means=self._narrow_draw(case.draw, facts).describe(),

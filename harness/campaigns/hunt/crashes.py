@@ -113,7 +113,7 @@ class CrashDraws:
         self._tries_alone = _Tries()
 
     def _is_due(self, round_number: int) -> bool:
-        """Whether a round gets crashes whatever its size, if anything is promised under them."""
+        """Whether a round gets crashes whatever its size, if anything is guaranteed under them."""
         every = SIMULATED_CRASH_EVERY if self._is_simulated else CRASH_EVERY
         return bool(self.kinds) and (round_number - FIRST_CRASH_ROUND) % every == 0
 
@@ -140,7 +140,7 @@ class CrashDraws:
     def choose(
         self,
         round_number: int,
-        promised_kinds: Collection[str],
+        guaranteed_kinds: Collection[str],
         scenarios: Sequence[str],
         picks: list[Hashable],
         *,
@@ -152,21 +152,21 @@ class CrashDraws:
 
         Args:
             round_number: From 1.
-            promised_kinds: Those of `kinds` under which the round's test promises something.
+            guaranteed_kinds: Those of `kinds` under which the round's test guarantees something.
             scenarios: The scenarios that the round may have.
             picks: What the round has drawn so far, as for `Balancer.choose`.
             nodes: The size of its cluster. A single node always gets crashes, since little else can happen to it.
         """
-        if not (nodes == 1 or self._is_due(round_number)) or not promised_kinds or not scenarios:
+        if not (nodes == 1 or self._is_due(round_number)) or not guaranteed_kinds or not scenarios:
             return [], []
         picks.append(CRASH_POINTS)
         rare_count = RARE_CRASHES if self._is_simulated else REAL_RARE_CRASHES
-        crashes = self._choose_in_phase(SERVING, rare_count, promised_kinds, nodes)
+        crashes = self._choose_in_phase(SERVING, rare_count, guaranteed_kinds, nodes)
         if nodes == 1 and not self._is_simulated:
             for number in range(SYNCS_ON_ONE_NODE):
-                crashes.insert(1 + 2 * number, self._choose_at_frequent_sync(promised_kinds))
+                crashes.insert(1 + 2 * number, self._choose_at_frequent_sync(guaranteed_kinds))
         else:
-            crashes.insert(1, self._choose_crash(self.catalog.weigh_frequent(), promised_kinds))
+            crashes.insert(1, self._choose_crash(self.catalog.weigh_frequent(), guaranteed_kinds))
         if self._spares_majority:
             return crashes, []
 
@@ -174,7 +174,7 @@ class CrashDraws:
         if nodes == 1 and self._usual_nodes > 1 and not self._is_simulated:
             # Such rounds are few, and the others have time for the other phases.
             if self.catalog.has_frequent_sync:  # then crashes are sure to come, and each causes a start
-                return [*crashes, *self._choose_in_phase(START, STARTS_ON_ONE_NODE, promised_kinds, nodes)], []
+                return [*crashes, *self._choose_in_phase(START, STARTS_ON_ONE_NODE, guaranteed_kinds, nodes)], []
             causes = {phase: causes[phase] for phase in causes if phase == START}
         chosen_scenarios = []
         for phase in self._choose_phases(causes):
@@ -182,10 +182,10 @@ class CrashDraws:
             chosen_scenarios.append(scenario)
             if self._is_maintenance(phase) and AFTER_MAINTENANCE in scenarios:
                 chosen_scenarios.append(AFTER_MAINTENANCE)
-            crashes += self._choose_in_phase(phase, CRASHES_PER_PHASE, promised_kinds, nodes)
+            crashes += self._choose_in_phase(phase, CRASHES_PER_PHASE, guaranteed_kinds, nodes)
         # Unless servers are known to sync often, they may reach no crash point. One that never syncs needs a crash.
         may_not_crash = not (chosen_scenarios or self.catalog.has_frequent_sync or self._is_simulated)
-        crashing = [name for name in scenarios if not find_scenario(name).kinds.isdisjoint(promised_kinds)]
+        crashing = [name for name in scenarios if not find_scenario(name).kinds.isdisjoint(guaranteed_kinds)]
         if may_not_crash and crashing:
             _, scenario = self._balancer.choose({(SERVING, name): 1.0 for name in crashing}, [])
             chosen_scenarios.append(scenario)

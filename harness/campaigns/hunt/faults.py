@@ -27,7 +27,7 @@ from splitbrain.harness.faults.catalogue import find_fault, system_faults, usabl
 from splitbrain.harness.faults.disk import nodes_to_damage
 from splitbrain.harness.faults.schedule.scenarios import MINOR, SCENARIOS, find_scenario, list_feasible
 from splitbrain.harness.runs.default_faults import FIRST_SCENARIOS, drop_unasked_kills
-from splitbrain.harness.runs.promises import find_judged, find_promised, may_kill_all
+from splitbrain.harness.runs.guarantees import find_guaranteed, find_judged, may_kill_all
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.interfaces.protocols import CLIENTS, TRACER, Tunable
 from splitbrain.plan.script import CATCH_UP, PlannedFault
@@ -42,11 +42,11 @@ WITHOUT_CRASH: Final = 2.5
 MACHINE: Final = "machine"
 CONDITION_SHARES: Final = {"degrades": 0.5, "shifts clocks": 0.25, MACHINE: 0.9}
 """The most rounds that have a condition of the links, of the clocks, and of the disks or the rest, as a share."""
-UNPROMISED: Final = 0.15
-"""The weight of a condition under which nothing is promised. Only a crash can be a finding then."""
-UNPROMISED_ROUND: Final = "nothing is promised"
-PROMISED_ROUNDS: Final = {"something is promised": 9.0, UNPROMISED_ROUND: 1.0}
-"""Likewise, the weights of whole rounds, if some scenarios or kinds leave nothing promised."""
+UNGUARANTEED: Final = 0.15
+"""The weight of a condition under which nothing is guaranteed. Only a crash can be a finding then."""
+UNGUARANTEED_ROUND: Final = "nothing is guaranteed"
+GUARANTEED_ROUNDS: Final = {"something is guaranteed": 9.0, UNGUARANTEED_ROUND: 1.0}
+"""Likewise, the weights of whole rounds, if some scenarios or kinds leave nothing guaranteed."""
 OPENINGS: Final = ("kill-all", "power-all")
 CRASH_FIRST: Final = "all nodes crash first"
 OPENING_ROUNDS: Final = {CRASH_FIRST: 1.0, "any scenario comes first": 2.0}
@@ -111,7 +111,7 @@ class FaultDraws:
         uses_scenarios: Whether rounds draw scenarios and conditions. If not, they draw fault types for `nemesis`.
         names: The scenarios or fault types that rounds draw from, the most productive first.
         conditions: The fault types that lie under scenarios.
-        ignores_promises: Whether all faults count as promised, because none is. Servers must still not crash.
+        ignores_guarantees: Whether all faults count as guaranteed, because none is. Servers must still not crash.
     """
 
     def __init__(self, test: Test, *, may_use_scenarios: bool) -> None:
@@ -121,10 +121,10 @@ class FaultDraws:
         self._attaches = test.environment.attaches
         self._list_feasible = cache(list_feasible)
         self._find_scenario = cache(find_scenario)
-        self._promised: dict[Hashable, bool] = {}  # caches `is_promised`
+        self._guaranteed: dict[Hashable, bool] = {}  # caches `is_guaranteed`
         self.uses_scenarios = may_use_scenarios
         self.conditions: list[str] = []
-        self.ignores_promises = False
+        self.ignores_guarantees = False
 
         feasible = list_feasible(
             plan.nemesis, nodes=plan.nodes, keeps_data=may_kill_all(test), has_roles=plan.has_roles
@@ -151,17 +151,17 @@ class FaultDraws:
 
     def has_useful(self, test: Test) -> bool:
         """Whether `list_useful` would list anything."""
-        return any(self.is_promised(test, self.find_kinds([name])) for name in self._list_suitable(self.names, test))
+        return any(self.is_guaranteed(test, self.find_kinds([name])) for name in self._list_suitable(self.names, test))
 
-    def list_unpromised(self, test: Test) -> list[str]:
-        """List the `names` that suit a test's cluster, and under which it promises nothing."""
+    def list_unguaranteed(self, test: Test) -> list[str]:
+        """List the `names` that suit a test's cluster, and under which it guarantees nothing."""
         suitable = self._list_suitable(self.names, test)
-        return [name for name in suitable if not self.is_promised(test, self.find_kinds([name]))]
+        return [name for name in suitable if not self.is_guaranteed(test, self.find_kinds([name]))]
 
     def list_useful(self, test: Test) -> list[str]:
-        """List the `names` that suit a test's cluster, and under which it promises something."""
+        """List the `names` that suit a test's cluster, and under which it guarantees something."""
         suitable = self._list_suitable(self.names, test)
-        return [name for name in suitable if self.is_promised(test, self.find_kinds([name]))]
+        return [name for name in suitable if self.is_guaranteed(test, self.find_kinds([name]))]
 
     def _list_suitable(self, names: Sequence[str], test: Test) -> list[str]:
         if self._is_listed or names == [NO_FAULTS]:
@@ -184,29 +184,29 @@ class FaultDraws:
         """Whether one of these `names` lets a follower fall behind, which takes many writes."""
         return self.uses_scenarios and any(self._find_scenario(name).causes == CATCH_UP for name in names)
 
-    def is_promised(self, test: Test, kinds: Collection[str]) -> bool:
-        """Whether a test promises anything under these fault types together."""
-        if self.ignores_promises:
+    def is_guaranteed(self, test: Test, kinds: Collection[str]) -> bool:
+        """Whether a test guarantees anything under these fault types together."""
+        if self.ignores_guarantees:
             return True
         plan = test.plan
-        table = test.system.promises
+        table = test.system.guarantees
         settings = tuple(plan.options.get(find_plan_option(test, name)) for name in table.dimensions) if table else ()
         key = (plan.workload, plan.nodes, find_judged(test), settings, frozenset(kinds))
-        if key not in self._promised:
-            self._promised[key] = bool(find_promised(test, kinds))
-        return self._promised[key]
+        if key not in self._guaranteed:
+            self._guaranteed[key] = bool(find_guaranteed(test, kinds))
+        return self._guaranteed[key]
 
     def choose(self, test: Test, required: Sequence[str], count: int, picks: Picks, *, has_crashes: bool) -> list[str]:
-        """Add `names` to the required ones until there are `count`, as long as something is promised under all."""
+        """Add `names` to the required ones until there are `count`, as long as something is guaranteed under all."""
         if test.plan.faults is not None:
             return self.names
-        unpromised = self.list_unpromised(test)
-        may_be_unpromised = unpromised and not has_crashes and not is_race(picks)
-        if may_be_unpromised and picks.choose(PROMISED_ROUNDS) == UNPROMISED_ROUND:
-            return self._choose_unpromised(unpromised, count, picks)
+        unguaranteed = self.list_unguaranteed(test)
+        may_be_unguaranteed = unguaranteed and not has_crashes and not is_race(picks)
+        if may_be_unguaranteed and picks.choose(GUARANTEED_ROUNDS) == UNGUARANTEED_ROUND:
+            return self._choose_unguaranteed(unguaranteed, count, picks)
         candidates = self.list_useful(test)
         if has_crashes:
-            # The round has crash points. No server promises to survive a crash while it first makes its files.
+            # The round has crash points. No server guarantees to survive a crash while it first makes its files.
             candidates = [name for name in candidates if not self._adds_members(name)]
             candidates = [name for name in candidates if not needs_tracer(self.find_kinds([name]))]
             # What a crash did to a follower often shows only once it leads, as it may after a scenario of the table.
@@ -221,7 +221,7 @@ class FaultDraws:
             kinds = self.find_kinds(names)
             weights = {}
             for name in candidates:
-                if name not in names and self.is_promised(test, kinds | self.find_kinds([name])):
+                if name not in names and self.is_guaranteed(test, kinds | self.find_kinds([name])):
                     is_preferred = prefers_cuts and name in FIRST_SCENARIOS and not SCENARIOS[name].needs_disk
                     weights[name] = self._weigh(name) * (WITHOUT_CRASH if is_preferred else 1.0)
             if not weights:
@@ -245,8 +245,8 @@ class FaultDraws:
     def _adds_members(self, name: str) -> bool:
         return any(find_fault(kind).changes_members for kind in self.find_kinds([name]))
 
-    def _choose_unpromised(self, candidates: Sequence[str], count: int, picks: Picks) -> list[str]:
-        """Fill a round with faults under which nothing is promised, so that they spoil no other round."""
+    def _choose_unguaranteed(self, candidates: Sequence[str], count: int, picks: Picks) -> list[str]:
+        """Fill a round with faults under which nothing is guaranteed, so that they spoil no other round."""
         weights = {name: self._weigh(name) for name in candidates}
         names = []
         for _ in range(min(count, len(weights))):
@@ -288,7 +288,7 @@ class FaultDraws:
                 kind = find_fault(name)
                 hinders_crashes = kind.holds or (kind.sets_links and not test.environment.is_simulated)
                 if kind.slot not in taken_slots and not (has_crashes and hinders_crashes):
-                    weights[name] = 1.0 if self.is_promised(test, {*kinds, name}) else UNPROMISED
+                    weights[name] = 1.0 if self.is_guaranteed(test, {*kinds, name}) else UNGUARANTEED
             # If only a few of a family fit this round, they do not get the turns of the others.
             share = CONDITION_SHARES[family] * sum(weights.values()) / len(names)
             if not picks.is_plain and picks.random.random() < share:

@@ -24,7 +24,7 @@ from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.recovery import LIVENESS, list_timed_out
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.promises import may_kill_all, promises_of
+from splitbrain.harness.runs.guarantees import guarantees_of, may_kill_all
 from splitbrain.harness.runs.provisioning import restart_servers
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.history.faults import FaultWindow
@@ -237,7 +237,7 @@ def _reproduces(first: FinishedRun, rerun: FinishedRun) -> bool:
 
 def _has_other_bug(rerun: FinishedRun) -> bool:
     """Whether a rerun has a violation that does not depend on the recovery limit, other than a log line."""
-    counting = {finding.kind.name for finding in rerun.result.findings if finding.promised is not False}
+    counting = {finding.kind.name for finding in rerun.result.findings if finding.guaranteed is not False}
     guarantees = {anomaly.guarantee for anomaly in rerun.anomalies() if anomaly.name in counting}
     return bool(guarantees - {*LIMITED_GUARANTEES, LOG_PATTERN})
 
@@ -300,9 +300,9 @@ def _have_hit_half(faults: Iterable[FaultWindow], plan: Plan) -> bool:
 
 def _is_durable(test: Test, run: RecordedRun) -> bool:
     """A system counts as durable unless its table of guarantees says otherwise."""
-    promises = promises_of(test.plan, test.system)
-    if promises is None:
+    guarantees = guarantees_of(test.plan, test.system)
+    if guarantees is None:
         return True
-    faults = promises.match_faults({fault.kind: fault.facts for fault in run.faults})
-    explanation = promises.explain_guarantee(faults, promises.table.durability)
-    return explanation is None or explanation.promised
+    faults = guarantees.match_faults({fault.kind: fault.facts for fault in run.faults})
+    explanation = guarantees.explain_guarantee(faults, guarantees.table.durability)
+    return explanation is None or explanation.guaranteed

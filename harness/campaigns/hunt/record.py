@@ -27,7 +27,7 @@ def make_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, night: s
             anomaly=name_finding(finding.anomaly, finding.signature),
             headline=finding.headline,
             text=finding.sentence,
-            promised=finding.promised,
+            guaranteed=finding.guaranteed,
             failed=finding.rounds,
         )
         for finding in report.findings

@@ -36,7 +36,7 @@ from splitbrain.history.profile import Profile, learn_profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import FileOperation, PlannedFault
 from splitbrain.reports.counterexample.stored import EXPERIMENTS_FILE, ExperimentResults
-from splitbrain.verdicts.hunt import NOT_PROMISED, NOT_RECOVERED, Column
+from splitbrain.verdicts.hunt import NOT_GUARANTEED, NOT_RECOVERED, Column
 from splitbrain.verdicts.result import Gap, Result
 from splitbrain.verdicts.verdict import FAILED, Anomaly, name_finding
 
@@ -83,7 +83,7 @@ class Draw:
 
 
 @dataclass(frozen=True, kw_only=True)
-class BrokenPromise:
+class BrokenGuarantee:
     """The anomalies of a round that have one name and one signature, with the sentence of the smallest.
 
     Attributes:
@@ -95,7 +95,7 @@ class BrokenPromise:
     guarantee: str
     headline: str
     sentence: str
-    promised: bool | None = None
+    guaranteed: bool | None = None
     signature: str = ""
     is_of_single_node: bool = False
 
@@ -139,7 +139,7 @@ class RoundFacts:
     """What a round showed.
 
     Attributes:
-        broken: The anomalies that break a promise, the most severe kind first.
+        broken: The anomalies that break a guarantee, the most severe kind first.
         happened: The scenarios, fault types and crash points that took effect, named as the rows of the grid.
         unfinished: Its last scenario, which its end may have cut short; "" if that had come before, or there was none.
         crashes: The crashes at crash points that took effect, in words.
@@ -159,7 +159,7 @@ class RoundFacts:
         time_use: The seconds of each part of its run (`time_use.py`); empty in the simulation.
     """
 
-    broken: tuple[BrokenPromise, ...] = ()
+    broken: tuple[BrokenGuarantee, ...] = ()
     happened: frozenset[str] = frozenset()
     unfinished: str = ""
     crashes: tuple[str, ...] = ()
@@ -314,9 +314,9 @@ class Round(Case[RoundFacts]):
     def _is_of_single_node(self) -> bool:
         return self.draw.has_other_size and self.plan.nodes == 1 and not self.is_simulated
 
-    def _find_broken(self, finished: FinishedRun) -> tuple[BrokenPromise, ...]:
-        promises = _find_broken_promises(finished)
-        return tuple(replace(broken, is_of_single_node=self._is_of_single_node) for broken in promises)
+    def _find_broken(self, finished: FinishedRun) -> tuple[BrokenGuarantee, ...]:
+        guarantees = _find_broken_guarantees(finished)
+        return tuple(replace(broken, is_of_single_node=self._is_of_single_node) for broken in guarantees)
 
 
 def _find_problem(result: Result, recovery_gap: Gap | None) -> Problem | None:
@@ -327,7 +327,7 @@ def _find_problem(result: Result, recovery_gap: Gap | None) -> Problem | None:
     if recovery_gap is not None:
         return Problem(NOT_RECOVERED, recovery_gap.rule)
     if unclear := [finding.kind.name for finding in result.findings if finding.is_unclear]:
-        return Problem(NOT_PROMISED, unclear[0])
+        return Problem(NOT_GUARANTEED, unclear[0])
     rules = [gap.rule for gap in result.gaps if not gap.is_tolerated] or [
         verdict.checker for verdict in result.verdicts if verdict.answer == "unknown"
     ]
@@ -378,7 +378,7 @@ def _find_planned(faults: Sequence[PlannedFault], window: FaultWindow, events: S
     return faults[position]
 
 
-def _find_broken_promises(finished: FinishedRun) -> tuple[BrokenPromise, ...]:
+def _find_broken_guarantees(finished: FinishedRun) -> tuple[BrokenGuarantee, ...]:
 
     if finished.result.outcome != "violation":
         return ()
@@ -387,22 +387,22 @@ def _find_broken_promises(finished: FinishedRun) -> tuple[BrokenPromise, ...]:
         smallest.setdefault(anomaly.identity, anomaly)
     broken = []
     for finding in finished.result.findings:
-        if finding.promised is False:  # if the system does not say, the anomaly counts
+        if finding.guaranteed is False:  # if the system does not say, the anomaly counts
             continue
         for anomaly in smallest.values():
             if anomaly.name == finding.kind.name:
-                promise = BrokenPromise(
+                guarantee = BrokenGuarantee(
                     anomaly=anomaly.name,
                     guarantee=anomaly.guarantee,
                     headline=finding.kind.headline,
                     sentence=anomaly.sentence,
-                    promised=finding.promised,
+                    guaranteed=finding.guaranteed,
                     signature=anomaly.signature,
                 )
-                broken.append(promise)
+                broken.append(guarantee)
     if not finished.anomalies():  # a checker may find a violation without naming an anomaly
         headline = finished.result.headline
-        broken.append(BrokenPromise(anomaly="violation", guarantee="", headline=headline, sentence=headline))
+        broken.append(BrokenGuarantee(anomaly="violation", guarantee="", headline=headline, sentence=headline))
     return tuple(broken)
 
 

@@ -1,7 +1,7 @@
 """Draws the settings of the servers for a round of a hunt.
 
-A setting that decides what is promised is a dimension of the system's `PromiseTable`. These are drawn together, since
-one weak setting is enough to excuse an anomaly: most rounds have the strongest promises, some have the system's
+A setting that decides what is guaranteed is a dimension of the system's `GuaranteeTable`. These are drawn together,
+since one weak setting is enough to excuse an anomaly: most rounds have the strongest guarantees, some have the system's
 defaults, and the others weaken one setting. All other settings are drawn one by one: what the system `varies`, and each
 `{choose:…}` in a command.
 """
@@ -26,10 +26,10 @@ from splitbrain.plan import Plan, Setting
 from splitbrain.verdicts.hunt import Column
 
 Configuration = tuple[tuple[str, Setting], ...]
-"""The options that decide what is promised, by the system's own names, each with a value."""
-STRONGEST: Final = "the strongest promises"
-DEFAULT: Final = "the default promises"
-WEAKER: Final = "weaker promises"
+"""The options that decide what is guaranteed, by the system's own names, each with a value."""
+STRONGEST: Final = "the strongest guarantees"
+DEFAULT: Final = "the default guarantees"
+WEAKER: Final = "weaker guarantees"
 STRENGTHS: Final = {STRONGEST: 5.0, DEFAULT: 1.5, WEAKER: 0.8}
 """The weight of each. Most users run the defaults, so their code deserves rounds too."""
 PROMISING: Final = 2.0
@@ -48,18 +48,18 @@ def find_plan_option(test: Test, option: str) -> str:
     return find_option_name(test.plan.options, test.system.name, option)
 
 
-class PromiseDraws:
+class GuaranteeDraws:
     """The configurations that the user has left open.
 
     Attributes:
-        strongest: The one with the strongest promises; () if nothing is open.
+        strongest: The one with the strongest guarantees; () if nothing is open.
     """
 
     def __init__(self, test: Test, fixed_options: Collection[str]) -> None:
         """Take the user's test, and the names of the options in its plan that must keep their values."""
         dimensions = _list_open_dimensions(test, fixed_options)
         settings = unprefix_options(test.plan.options, test.system.name)
-        table = test.system.promises
+        table = test.system.guarantees
         # Each dimension lists its safest value first, so the first configuration with some value is the safest too.
         possible = []
         for values in product(*dimensions.values()):
@@ -81,7 +81,7 @@ class PromiseDraws:
         self._dimensions = dimensions
 
     def choose(self, picks: Picks) -> Configuration:
-        """Choose how strong the promises are, and then a configuration that has them."""
+        """Choose how strong the guarantees are, and then a configuration that has them."""
         strengths = {name: STRENGTHS[name] for name, configurations in self._by_strength.items() if configurations}
         return picks.choose(dict.fromkeys(self._by_strength[picks.choose(strengths)], 1.0))
 
@@ -93,8 +93,8 @@ class PromiseDraws:
 def _list_open_dimensions(test: Test, fixed_options: Collection[str]) -> dict[str, Sequence[Setting]]:
     """Return the values of each dimension that a hunt may change, the safest first."""
     plan = test.plan
-    table = test.system.promises
-    if table is None or test.environment.attaches:  # running servers would not get the setting, only its promises
+    table = test.system.guarantees
+    if table is None or test.environment.attaches:  # running servers would not get the setting, only its guarantees
         return {}
     options = {option.name: option for option in test.system.options}
     dimensions: dict[str, Sequence[Setting]] = {}
@@ -120,7 +120,7 @@ class _ServerSetting:
 
 
 class SettingDraws:
-    """The settings that change no promise."""
+    """The settings that change no guarantee."""
 
     def __init__(self, test: Test, plan: Plan, fixed_options: Collection[str]) -> None:
         """Take the user's test, its plan with the choices still open, and the options that must keep their values."""
@@ -130,12 +130,12 @@ class SettingDraws:
             name_uses[name] += 1
             return name if name_uses[name] == 1 else f"{name} #{name_uses[name]}"
 
-        table = test.system.promises
+        table = test.system.guarantees
         self._settings = []
         varies = {} if test.environment.attaches else test.system.varies  # running servers keep their settings
         for option, values in varies.items():
-            decides_promises = table is not None and option in table.dimensions
-            if option in plan.options and option not in fixed_options and not decides_promises:
+            decides_guarantees = table is not None and option in table.dimensions
+            if option in plan.options and option not in fixed_options and not decides_guarantees:
                 columns = _label_values(make_unique(option.replace("_", "-")), values, masked_values=values)
                 self._settings.append(_ServerSetting(source=option, values=columns))
         for choice, masked in zip(find_choices(plan), find_choices(plan.masked()), strict=True):

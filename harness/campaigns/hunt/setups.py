@@ -1,4 +1,4 @@
-"""Draws what a round of a hunt tests: its workload with its options, its number of nodes, and what is promised.
+"""Draws what a round of a hunt tests: its workload with its options, its number of nodes, and what is guaranteed.
 
 Together these decide the checkers and the faults that are possible, so each such *setup* is resolved like a plan of a
 user. A combination that the system refuses is replaced by a plainer one.
@@ -15,9 +15,9 @@ from splitbrain.base import registry
 from splitbrain.base.errors import PlanError
 from splitbrain.base.words import join_words
 from splitbrain.harness.campaigns.hunt.balancer import Picks
-from splitbrain.harness.campaigns.hunt.settings import Configuration, PromiseDraws, find_plan_option, label_option
+from splitbrain.harness.campaigns.hunt.settings import Configuration, GuaranteeDraws, find_plan_option, label_option
 from splitbrain.harness.faults.schedule.scenarios import find_scenario
-from splitbrain.harness.runs.promises import may_kill_all
+from splitbrain.harness.runs.guarantees import may_kill_all
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.interfaces.protocols import Counted
 from splitbrain.interfaces.system import RANGE_READ, SLOW_REQUEST
@@ -77,7 +77,7 @@ class SetupDraws:
         supported: The operations that the clients have; None while they are programs that have not said so.
         tests: The plainest test of each workload that can give a finding, the plan's own first.
         durable_test: A test whose nodes keep their data when all are killed, if those of the user's test do not.
-            It has the strongest promises, and one node if only that is enough.
+            It has the strongest guarantees, and one node if only that is enough.
     """
 
     def __init__(
@@ -89,7 +89,7 @@ class SetupDraws:
             test: The user's test.
             fields: From which it was resolved.
             fixed_fields: The names of those that the user or the system's defaults have set.
-            is_useful: Whether a test promises anything under a fault that it may get.
+            is_useful: Whether a test guarantees anything under a fault that it may get.
         """
         self._test = test
         self._fields = fields
@@ -101,9 +101,9 @@ class SetupDraws:
         self._has_programs = self.supported is None
 
         is_judged_by_user = "check" in fields
-        self._promises = PromiseDraws(test, test.plan.options if is_judged_by_user else self._typed_options)
+        self._guarantees = GuaranteeDraws(test, test.plan.options if is_judged_by_user else self._typed_options)
         self._plainest = Setup(
-            workload=test.plan.workload, nodes=test.plan.nodes, configuration=self._promises.strongest
+            workload=test.plan.workload, nodes=test.plan.nodes, configuration=self._guarantees.strongest
         )
         names = [test.plan.workload]
         if self.chooses_workload:
@@ -148,10 +148,10 @@ class SetupDraws:
             test = self._find_test(replace(self._plainest, workload=next(iter(self.tests)), nodes=nodes))
             if test is None or (nodes == 1 and not may_kill_all(test)):  # what else could be done to a single node?
                 continue
-            promises_more = nodes == 1 and not may_kill_all(next(iter(self.tests.values())))
-            if promises_more:
+            guarantees_more = nodes == 1 and not may_kill_all(next(iter(self.tests.values())))
+            if guarantees_more:
                 self.durable_test = test
-            sizes.setdefault(Column(name="nodes", value=str(nodes)), USUAL_SIZE if promises_more else weight)
+            sizes.setdefault(Column(name="nodes", value=str(nodes)), USUAL_SIZE if guarantees_more else weight)
         return sizes
 
     def drop_size(self, nodes: int) -> None:
@@ -231,10 +231,10 @@ class SetupDraws:
             setup = self._prefer(replace(setup, nodes=int(size.value)), setup)
         has_usual_options = is_plain or picks.is_plain
         contended = [] if has_usual_options else self._choose_contended(workload, picks)
-        # A race keeps the strongest promises, and so does a single node that is drawn for what it promises.
-        is_alone_for_promises = setup.nodes == 1 < self._plainest.nodes and self.durable_test is not None
-        if not contended and not is_alone_for_promises:
-            setup = self._prefer(replace(setup, configuration=self._promises.choose(picks)), setup)
+        # A race keeps the strongest guarantees, and so does a single node that is drawn for what it guarantees.
+        is_alone_for_guarantees = setup.nodes == 1 < self._plainest.nodes and self.durable_test is not None
+        if not contended and not is_alone_for_guarantees:
+            setup = self._prefer(replace(setup, configuration=self._guarantees.choose(picks)), setup)
         if not has_usual_options:
             setup = self._add_options(setup, contended or self._choose_unusual_options(workload, picks))
         elif is_plain and has_served:
@@ -318,8 +318,8 @@ class SetupDraws:
         return [*self._weigh_workloads(), *sorted(self._sizes, key=lambda column: int(column.value))]
 
     def list_options(self) -> list[Column]:
-        """List each value that decides what is promised, and each value of each workload's options."""
-        columns = self._promises.list_columns()
+        """List each value that decides what is guaranteed, and each value of each workload's options."""
+        columns = self._guarantees.list_columns()
         for workload in self._weigh_workloads():
             for values in self._list_options(workload.value).values():
                 columns += values
@@ -331,7 +331,7 @@ class SetupDraws:
         sentences = []
         left_out = [name for name in WORKLOADS if name not in drawn]
         if left_out and self.chooses_workload:
-            sentences.append(f"Workloads that the clients or the promises rule out: {', '.join(left_out)}.")
+            sentences.append(f"Workloads that the clients or the guarantees rule out: {', '.join(left_out)}.")
         lacking = {}
         for name in drawn:
             test = self.tests[name]

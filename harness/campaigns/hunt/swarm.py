@@ -38,7 +38,7 @@ from splitbrain.harness.clients.choices import reopen
 from splitbrain.harness.faults.blind_spots import BUGS, describe_blind_spots
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
 from splitbrain.harness.faults.schedule.scenarios import draw_scenarios
-from splitbrain.harness.runs.promises import may_kill_all
+from splitbrain.harness.runs.guarantees import may_kill_all
 from splitbrain.harness.runs.resolve import Test, can_stop_early, resolve, select
 from splitbrain.history.profile import Profile
 from splitbrain.interfaces.options import find_option_name, unprefix_options
@@ -126,11 +126,11 @@ class Swarm:
         self.faults = FaultDraws(self.test, may_use_scenarios=may_use_scenarios)
         self._setups = SetupDraws(self.test, all_fields, self._user_fields, self.faults.has_useful)
         if not self._setups.tests and FAULT_FIELDS.isdisjoint(fields):
-            self.faults.ignores_promises = True
+            self.faults.ignores_guarantees = True
             self._setups = SetupDraws(self.test, all_fields, self._user_fields, self.faults.has_useful)
         if not self._setups.tests:
             raise PlanError(
-                f"With these options and faults, {short_name(self.plan.system)} promises nothing that can be tested."
+                f"With these options and faults, {short_name(self.plan.system)} guarantees nothing that can be tested."
                 " Choose safer options or other faults."
             )
         self._keeps_data = may_kill_all(self.test) or self._setups.durable_test is not None
@@ -220,7 +220,7 @@ class Swarm:
         )
 
         # The faults.
-        crash_kinds = [kind for kind in self._crashes.kinds if self.faults.is_promised(test, {kind})]
+        crash_kinds = [kind for kind in self._crashes.kinds if self.faults.is_guaranteed(test, {kind})]
         if self._setups.durable_test is not None and not may_kill_all(test):
             crash_kinds = []
         crashes, fault_names = self._crashes.choose(
@@ -297,9 +297,9 @@ class Swarm:
         return faults
 
     def _may_restart_all(self, test: Test, kinds: Collection[str]) -> bool:
-        """Whether a real round with these fault types still has a promise to test if all its nodes are killed."""
+        """Whether a real round with these fault types still has a guarantee to test if all its nodes are killed."""
         may_kill = "kill" in test.plan.nemesis and may_kill_all(test) and not test.environment.is_simulated
-        return may_kill and self.faults.is_promised(test, {*kinds, "kill"})
+        return may_kill and self.faults.is_guaranteed(test, {*kinds, "kill"})
 
     def _may_stop(self, test: Test) -> bool:
         """Whether a real round may end at its first violation."""
@@ -374,9 +374,9 @@ class Swarm:
         if self.plan.nodes == 1:
             sentences = [sentence for sentence in sentences if not sentence.startswith(BUGS["net"])]
         if not self._keeps_data:
-            reason = "durability is not promised with these options"
+            reason = "durability is not guaranteed with these options"
             if "server" in self.plan.options:
-                reason = "nothing says that the system keeps its data: give your server {data}, or promise durability"
+                reason = "nothing says that the system keeps its data: give your server {data}, or guarantee durability"
             sentences.append(f"Bugs in recovery from the disk cannot show, because {reason}.")
         if self.faults.uses_scenarios and self._keeps_data:
             phases = list(find_causes(self.faults.names, is_simulated=self.test.environment.is_simulated))
@@ -390,18 +390,18 @@ class Swarm:
         if self._crashes.is_tracer_harmful:
             sentences.append("Not tested: crash points, because the servers fail when they are traced.")
         sentences += describe_missing_kinds(self.test)
-        if self.faults.ignores_promises:
+        if self.faults.ignores_guarantees:
             subject = "The system" if self._setups.durable_test is None else "With more than one node, the system"
             sentences.append(
-                f"{subject} promises nothing under faults, so lost writes and stale reads are no findings."
+                f"{subject} guarantees nothing under faults, so lost writes and stale reads are no findings."
             )
-        elif unpromised := self._list_unpromised():
-            sentences.append(f"Seldom drawn, because nothing is promised under them: {', '.join(unpromised)}.")
+        elif unguaranteed := self._list_unguaranteed():
+            sentences.append(f"Seldom drawn, because nothing is guaranteed under them: {', '.join(unguaranteed)}.")
         return [*sentences, *self._setups.describe_blind_spots()]
 
-    def _list_unpromised(self) -> list[str]:
-        """List the scenarios or kinds under which no workload has a promise to test."""
-        first, *others = [self.faults.list_unpromised(test) for test in self._setups.tests.values()]
+    def _list_unguaranteed(self) -> list[str]:
+        """List the scenarios or kinds under which no workload has a guarantee to test."""
+        first, *others = [self.faults.list_unguaranteed(test) for test in self._setups.tests.values()]
         return [name for name in first if all(name in other for other in others)]
 
     def describe_lessons(self) -> list[str]:

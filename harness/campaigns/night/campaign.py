@@ -63,7 +63,7 @@ class NightCase(Case[None]):
         if self.expect == "holds" or case_result.outcome != "violation":
             return case_result
         findings = result.findings
-        not_excused = [finding.kind.name for finding in findings if finding.promised is not False]
+        not_excused = [finding.kind.name for finding in findings if finding.guaranteed is not False]
         unexpected = [name for name in not_excused if name not in self.finds]
         if unexpected:  # the run's headline may name another anomaly
             case_result = replace(

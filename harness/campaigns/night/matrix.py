@@ -1,4 +1,4 @@
-"""Turns a system's table of promises into the configurations of a night: one for each row that `cells.py` chooses."""
+"""Turns a system's guarantee table into the configurations of a night: one for each row that `cells.py` chooses."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import msgspec
 from splitbrain.archive.record import DECIDED
 from splitbrain.base import registry
 from splitbrain.base.errors import UsageError
+from splitbrain.guarantees.cells import Cell, choose_cells
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
@@ -20,7 +21,6 @@ from splitbrain.interfaces.options import prefix_clashing
 from splitbrain.interfaces.protocols import Tunable
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan, Setting
-from splitbrain.promises.cells import Cell, choose_cells
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import FAILED, answers_by_guarantee
 
@@ -34,7 +34,7 @@ BASE: Final[dict[str, Any]] = {
     "quiet_s": 2.0,
     "check_timeout_s": 60.0,
 }
-"""Short runs with many faults: if a fault breaks a promise, one of the first few does."""
+"""Short runs with many faults: if a fault breaks a guarantee, one of the first few does."""
 TIMING: Final = ("interval_s", "duration_s", "time_limit_s", "quiet_s")
 CHOSEN_BY_ROW: Final = ("workload", "nemesis")
 """The fields of a plan for which a product's defaults are ignored."""
@@ -45,9 +45,9 @@ POWER_TARGETS: Final = ("all", "leader", "random", "minority")
 
 @dataclass(frozen=True, kw_only=True)
 class RowCase(NightCase):
-    """One run of a row. It is evidence if it confirms the guarantees that are `promised`, whatever else breaks."""
+    """One run of a row. It is evidence if it confirms the guarantees that are `guaranteed`, whatever else breaks."""
 
-    promised: tuple[str, ...]
+    guaranteed: tuple[str, ...]
 
     def compare(self, result: Result, case_result: CaseResult[None]) -> CaseResult[None]:
         case_result = replace(super().compare(result, case_result), is_decided=self._is_decided(result))
@@ -55,35 +55,37 @@ class RowCase(NightCase):
         if any(verdict.counts.get("malformed_answers") for verdict in result.verdicts):
             return replace(case_result, is_surprising=True)
         if case_result.is_decided and case_result.outcome not in DECIDED:
-            return replace(case_result, reason=f"It counts, because the promises of its row held. {case_result.reason}")
+            return replace(
+                case_result, reason=f"It counts, because the guarantees of its row held. {case_result.reason}"
+            )
         return case_result
 
     def _is_decided(self, result: Result) -> bool:
         if result.outcome in FAILED:
             return False
-        if result.outcome == "violation" and not self.promised:
+        if result.outcome == "violation" and not self.guaranteed:
             return True
         # A configuration that sends every read to the leader is tested, too, although its sessions never hop.
         gaps = [gap for claim in result.claims if claim.name != "sessions" for gap in claim.gaps]
         is_tested = bool(result.claims) and all(gap.is_tolerated for gap in gaps)
         answers = answers_by_guarantee(result.verdicts)
-        return is_tested and all(answers.get(guarantee) == "valid" for guarantee in self.promised)
+        return is_tested and all(answers.get(guarantee) == "valid" for guarantee in self.guaranteed)
 
 
 def list_rows(system_name: str, on: str) -> list[Cell]:
-    """Choose rows that cover a system's promises, as far as the environment `on` can test them.
+    """Choose rows that cover a system's guarantees, as far as the environment `on` can test them.
 
     Raises:
-        UsageError: The system makes no promises.
+        UsageError: The system makes no guarantees.
     """
     system = registry.load("systems", system_name)
-    if system.promises is None:
-        raise UsageError(f"The system {system_name!r} does not say what it promises.")
+    if system.guarantees is None:
+        raise UsageError(f"The system {system_name!r} does not say what it guarantees.")
     environment = find_environment(on)(1, None)
     choices = {option.name: option.choices or (True, False) for option in system.options}
-    promises = system.promises.narrow(choices, _find_fault_kinds(system, environment))
-    judged = {workload: judged_guarantees(workload, promises) for workload in promises.workloads}
-    return choose_cells(promises, judged)
+    guarantees = system.guarantees.narrow(choices, _find_fault_kinds(system, environment))
+    judged = {workload: judged_guarantees(workload, guarantees) for workload in guarantees.workloads}
+    return choose_cells(guarantees, judged)
 
 
 def _find_fault_kinds(system: System, environment: Environment) -> set[str]:
@@ -99,9 +101,11 @@ def build_configuration(cell: Cell, plan: Plan, runs: int | None) -> NightConfig
     Args:
         runs: None for the default of the plan's environment.
     """
-    promised = tuple(guarantee for guarantee, promise in cell.promises.items() if promise.holds)
-    promises_all = len(promised) == len(cell.promises)
-    case = RowCase(name=cell.describe(), plan=plan, expect="holds" if promises_all else "may break", promised=promised)
+    guaranteed = tuple(guarantee for guarantee, status in cell.guarantees.items() if status.holds)
+    guarantees_all = len(guaranteed) == len(cell.guarantees)
+    case = RowCase(
+        name=cell.describe(), plan=plan, expect="holds" if guarantees_all else "may break", guaranteed=guaranteed
+    )
     targets: tuple[str, ...] = ()
     if cell.faults:
         loses_unsynced = any(find_fault(name).facts.loses_unsynced for name in cell.faults)

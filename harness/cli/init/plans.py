@@ -33,11 +33,11 @@ TOOLS: Final = re.compile(r"admin|grafana|prometheus|jaeger|mailhog|minio|-(expo
 """Images that serve HTTP, but are not the user's application."""
 CACHES: Final = re.compile(r"cache|varnish|hazelcast|dragonfly")
 """Names and images of services that an application uses, even if its `depends_on` leaves them out."""
-PROMISES: Final = {
+GUARANTEES: Final = {
     **dict.fromkeys(("register", "append", "set", "counter"), ("linearizability", "durability")),
     "queue": ("at-least-once", "durability"),
 }
-"""What a plan for Compose promises, by its workload. Only with durability are all copies of the data killed at once."""
+"""What a plan for Compose guarantees, by its workload. Only with durability are all copies of the data killed at once."""
 
 SERVER: Final = 'server = "./my-server --listen {host}:{port} --peers {peers} --data {data}"'
 PRACTICE: Final = f"""\
@@ -146,9 +146,9 @@ def draft_for_compose(file: Path, starter: Starter | None) -> Draft:
     fields = ['on = "compose"', "time_limit_s = 60", *target.fields]
     client, advice = target.client, target.advice
     starter = starter or target.starter
-    promises = PROMISES.get(starter.workload if starter else target.workload)
-    if promises:
-        fields.append(f"check = {json.dumps(promises)}  # without durability, data may be lost in a kill")
+    guarantees = GUARANTEES.get(starter.workload if starter else target.workload)
+    if guarantees:
+        fields.append(f"check = {json.dumps(guarantees)}  # without durability, data may be lost in a kill")
     if starter:
         fields.append(f"workload = {_quote(starter.workload)}")
         client, advice = [starter.format_option()], f"Fill in the functions of {starter.file}. "

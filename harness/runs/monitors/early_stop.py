@@ -4,7 +4,8 @@ In the simulation, time stands still during a check, so it is made at once, and 
 a check in this process would delay the clients, and the pause would look like an outage. So another process follows the
 history file.
 
-An anomaly that is allowed must not end a run before it shows a bug. So only the checkers of what is promised take part.
+An anomaly that is allowed must not end a run before it shows a bug. So only the checkers of what is guaranteed take
+part.
 """
 
 from __future__ import annotations
@@ -20,8 +21,8 @@ import msgspec
 
 from splitbrain.checkers.core.separate_process import BackgroundCall
 from splitbrain.checkers.core.watching import Watcher, follow_file
+from splitbrain.harness.runs.guarantees import find_guaranteed
 from splitbrain.harness.runs.monitors.monitor import Monitor
-from splitbrain.harness.runs.promises import find_promised
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
@@ -90,8 +91,8 @@ class StopAtCrash(Monitor):
 @contextmanager
 def watch_for_violation(test: Test, history_path: Path) -> Iterator[FindViolation]:
     """Watch the history of a run for as long as the block lasts."""
-    promised = find_promised(test)
-    checkers = [checker for checker in test.checkers if promised.issuperset(checker.info.judged)]
+    guaranteed = find_guaranteed(test)
+    checkers = [checker for checker in test.checkers if guaranteed.issuperset(checker.info.judged)]
     header = test.workload.header(test.plan)
     if test.environment.is_simulated:
         watcher = Watcher(header, checkers)

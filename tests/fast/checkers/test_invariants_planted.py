@@ -243,18 +243,18 @@ def test_outages_failover_and_recovery_are_measured():
     assert fault["stop_s"] == 4.0
 
 
-def test_availability_is_checked_against_the_promised_bounds():
+def test_availability_is_checked_against_the_guaranteed_bounds():
     verdict = Availability(ok_share_min=0.9, recovery_s_max=0.5).check(OUTAGE, Budget(10))
     assert verdict.answer == "invalid"
     assert [anomaly.name for anomaly in verdict.anomalies] == ["unavailable", "slow-recovery"]
     assert Availability(ok_share_min=0.75, recovery_s_max=0.75).check(OUTAGE, Budget(10)).answer == "valid"
 
 
-def test_each_promise_has_its_guarantee_and_a_sentence_with_both_figures():
+def test_each_guarantee_has_its_guarantee_and_a_sentence_with_both_figures():
     slow = Availability(recovery_s_max=0.5).check(OUTAGE, Budget(10)).anomalies[0]
     assert slow.guarantee == "timely-recovery"
     assert slow.sentence == (
-        "After kill-1 was healed, the first operation was served only 0.75 s later; at most 0.5 s were promised."
+        "After kill-1 was healed, the first operation was served only 0.75 s later; at most 0.5 s were guaranteed."
     )
     outage = Availability(unavailable_s_max=2.9).check(OUTAGE, Budget(10)).anomalies[0]
     assert outage.name == "long-outage"

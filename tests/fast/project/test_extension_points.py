@@ -64,7 +64,7 @@ def test_the_exemption_makes_stale_reads_expected(monkeypatch):
     skew = {"kind": "clock-skew", "at_s": 0.0, "target": "n1", "offset_ms": 10}
     result = run_plan({"time_limit_s": 1, "faults": [skew], "options": {"read": "follower", "keys": 1}}).result
     [finding] = [finding for finding in result.findings if finding.kind.name == "stale-read"]
-    assert (finding.promised, finding.reason) == (False, "leases may outlast clock-skew-1")
+    assert (finding.guaranteed, finding.reason) == (False, "leases may outlast clock-skew-1")
 
 
 def test_the_probe_and_the_monitor_take_part_in_a_run(monkeypatch):

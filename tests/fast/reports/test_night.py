@@ -16,14 +16,14 @@ from splitbrain.reports.html.night_page import render_night
 from splitbrain.reports.night import NightSummary
 
 
-def make_record(day: int, fault: str, *anomalies: str, promised: bool = True, decided: int = 1) -> Record:
+def make_record(day: int, fault: str, *anomalies: str, guaranteed: bool = True, decided: int = 1) -> Record:
     if anomalies:
         outcome = "violation"
     elif decided:
         outcome = "valid"
     else:
         outcome = "untested"
-    findings = tuple(RecordedAnomaly(name, f"{name} <happened>", promised=promised) for name in anomalies)
+    findings = tuple(RecordedAnomaly(name, f"{name} <happened>", guaranteed=guaranteed) for name in anomalies)
     return Record(
         run=f"s/{day}-{fault}",
         at=f"2026-12-{day:02}T02:00:00+00:00",
@@ -49,7 +49,7 @@ NEW = summary(
     make_record(1, "kill"),
     make_record(1, "clock"),
     make_record(2, "kill", "lost-write"),
-    make_record(2, "pause", "old", promised=False),
+    make_record(2, "pause", "old", guaranteed=False),
 )
 
 
@@ -77,7 +77,7 @@ def test_page_markdown_and_junit_begin_with_what_is_new() -> None:
             0,
         ),
         (summary(make_record(1, "kill"), make_record(2, "kill")), "Nothing new", 0, 0),
-        (summary(make_record(2, "kill", "old", promised=False)), "Nothing new", 0, 0),
+        (summary(make_record(2, "kill", "old", guaranteed=False)), "Nothing new", 0, 0),
         (summary(make_record(2, "kill", decided=0)), "Nothing new, 1 untested combination", 2, 2),
         (
             summary(make_record(2, "kill"), replace(make_record(2, "kill", decided=0), outcome="harness")),

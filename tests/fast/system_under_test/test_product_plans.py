@@ -3,12 +3,12 @@
 import pytest
 
 from splitbrain.base.errors import PlanError
+from splitbrain.guarantees.cells import Cell
+from splitbrain.guarantees.explain import RunGuarantees
 from splitbrain.harness.campaigns.night.matrix import build_row_plan
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.judging.suites import judged_guarantees
 from splitbrain.harness.runs.resolve import Test, fill_in_options, select
-from splitbrain.promises.cells import Cell
-from splitbrain.promises.explain import RunPromises
 
 
 def parse_test(arguments: str) -> Test:
@@ -42,9 +42,9 @@ def test_a_plain_run_tests_what_the_system_is_for(system: str, workload: str) ->
 
 
 @pytest.mark.parametrize("system", ["kafka", "kubernetes", "etcd-lock"])
-def test_every_workload_of_a_table_judges_one_of_its_promises(system: str) -> None:
-    promises = parse_test(system).system.promises
-    assert all(judged_guarantees(workload, promises) for workload in promises.workloads)
+def test_every_workload_of_a_table_judges_one_of_its_guarantees(system: str) -> None:
+    guarantees = parse_test(system).system.guarantees
+    assert all(judged_guarantees(workload, guarantees) for workload in guarantees.workloads)
 
 
 @pytest.mark.parametrize(
@@ -66,10 +66,10 @@ def test_documented_behaviour_gets_its_reason_and_is_no_bug(arguments: str, guar
     _, fields = plan_arguments.parse_fields([*arguments.split()])
     selection = select(fields)
     options = fill_in_options(selection)
-    promises = RunPromises(selection.system.name, selection.system.promises, options)
-    explanation = promises.explain_guarantee(selection.plan.nemesis, guarantee)
+    guarantees = RunGuarantees(selection.system.name, selection.system.guarantees, options)
+    explanation = guarantees.explain_guarantee(selection.plan.nemesis, guarantee)
     assert explanation is not None
-    assert not explanation.promised
+    assert not explanation.guaranteed
     assert reason in f"With {explanation.option}, {explanation.reason}"
 
 

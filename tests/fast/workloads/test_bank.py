@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain import resolve, run_plan
 from splitbrain.checkers.transactions.bank import KINDS
-from splitbrain.harness.runs.promises import promises_of
+from splitbrain.harness.runs.guarantees import guarantees_of
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
 PLAN = {"workload": "bank", "nodes": 1, "nemesis": [], "time_limit_s": 1, "quiet_s": 0}
@@ -55,4 +55,4 @@ def test_only_a_bank_that_moves_money_and_keeps_its_total_is_valid(mistake, outc
 def test_a_wrong_total_is_a_bug_from_snapshot_isolation_on(isolation, is_bug):
     test = resolve({"system": "postgres", "workload": "bank", "nemesis": [], "options": {"isolation": isolation}})
     [wrong_total] = [kind for kind in KINDS if kind.name == "wrong-total"]
-    assert promises_of(test.plan, test.system).explain_anomaly((), wrong_total, ["bank"]).promised is is_bug
+    assert guarantees_of(test.plan, test.system).explain_anomaly((), wrong_total, ["bank"]).guaranteed is is_bug

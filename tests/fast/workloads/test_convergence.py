@@ -1,4 +1,4 @@
-"""Where only convergence is promised, incomplete final reads are repeated, for a bounded time."""
+"""Where only convergence is guaranteed, incomplete final reads are repeated, for a bounded time."""
 
 import math
 
@@ -14,7 +14,15 @@ from splitbrain.workloads.convergence import CONVERGE_S
 from tests.support.made_histories import Counterexample
 from tests.support.oracle.rechecked import verify
 
-PLAN = {"promises": ["eventual"], "nodes": 1, "nemesis": [], "time_limit_s": 1, "rate": 60, "concurrency": 2, "seed": 1}
+PLAN = {
+    "guarantees": ["eventual"],
+    "nodes": 1,
+    "nemesis": [],
+    "time_limit_s": 1,
+    "rate": 60,
+    "concurrency": 2,
+    "seed": 1,
+}
 
 
 class LaggingObjects:

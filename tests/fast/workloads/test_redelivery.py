@@ -1,4 +1,4 @@
-"""A queue that promises at-least-once may deliver again and late, but must not lose anything."""
+"""A queue that guarantees at-least-once may deliver again and late, but must not lose anything."""
 
 import json
 import re
@@ -16,7 +16,7 @@ from splitbrain.system_under_test.leader_follower.system import SYSTEM
 PUT = ("enqueue", 1)
 GOT = ("dequeue", 1)
 EMPTY = ("dequeue", None)
-PLAN = {"promises": ["at-least-once"], "nodes": 1, "nemesis": [], "time_limit_s": 1, "rate": 100, "concurrency": 2}
+PLAN = {"guarantees": ["at-least-once"], "nodes": 1, "nemesis": [], "time_limit_s": 1, "rate": 100, "concurrency": 2}
 
 
 def list_events(steps):
@@ -145,6 +145,6 @@ def test_the_headline_says_if_only_indeterminate_dequeues_explain_an_element(mon
     assert re.search(r" 1 of \d+ acknowledged elements may be lost", result.headline)
 
 
-def test_the_promise_chooses_the_queue_and_judges_no_order():
+def test_the_guarantee_chooses_the_queue_and_judges_no_order():
     test = resolve(PLAN)
     assert (test.plan.workload, [checker.info.name for checker in test.checkers]) == ("queue", ["at-least-once"])

@@ -1,4 +1,4 @@
-"""etcd as `splitbrain run` tests it: what it promises holds under faults."""
+"""etcd as `splitbrain run` tests it: what it guarantees holds under faults."""
 
 from __future__ import annotations
 

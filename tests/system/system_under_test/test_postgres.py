@@ -1,4 +1,4 @@
-"""PostgreSQL as `splitbrain run` tests it: what it promises holds, and what it does not promise is seen to break."""
+"""PostgreSQL as `splitbrain run` tests it: what it guarantees holds, and what it does not guarantee is seen to break."""
 
 from __future__ import annotations
 

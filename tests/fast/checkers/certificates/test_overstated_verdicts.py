@@ -81,7 +81,7 @@ def test_a_cycle_that_needs_an_order_of_writes_does_not_refute_causal_consistenc
     anomaly = next(anomaly for part in flatten_verdicts([verdict]) for anomaly in part.anomalies)
     forged = replace(verdict, parts=(), anomalies=(replace(anomaly, guarantee="causal"),))
     [problem] = verify(history, forged, Causal())
-    assert "causal consistency does not promise" in problem
+    assert "causal consistency does not guarantee" in problem
 
 
 def test_a_causal_certificate_has_one_variant_and_a_known_form():

@@ -20,7 +20,7 @@ def night(number: int) -> str:
 
 
 def run(
-    number: int, *anomalies: str, fault: str = "kill", seed: int = 1, promised: bool | None = True, **more
+    number: int, *anomalies: str, fault: str = "kill", seed: int = 1, guaranteed: bool | None = True, **more
 ) -> Record:
     """The record of a run in the night `number`. `more` has further fields of `Record`."""
     configuration = more.pop("configuration", STORE)
@@ -31,7 +31,7 @@ def run(
         configuration=configuration,
         faults=(fault,),
         outcome=more.pop("outcome", default_outcome),
-        findings=tuple(RecordedAnomaly(name, f"{name} happened", promised=promised) for name in anomalies),
+        findings=tuple(RecordedAnomaly(name, f"{name} happened", guaranteed=guaranteed) for name in anomalies),
         seed=seed,
         **more,
     )
@@ -51,7 +51,7 @@ def test_twenty_regressions_in_thirty_nights_are_each_new_once_then_open_then_re
             begin = rng.randint(1, 12)
             planted.append((configuration, fault, range(begin, begin + rng.randint(2, 7))))
 
-    unpromised = RunConfiguration("store", "register", "sim", {"replication": "async"})
+    unguaranteed = RunConfiguration("store", "register", "sim", {"replication": "async"})
     records: list[Record] = []
     states_by_finding: dict[str, list[str]] = {}
     for tonight in range(30):
@@ -59,11 +59,11 @@ def test_twenty_regressions_in_thirty_nights_are_each_new_once_then_open_then_re
             broken = ("lost-write",) if tonight in broken_nights else ()
             for seed in (1, 2, 3):
                 records.append(run(tonight, *broken, fault=fault, seed=seed, configuration=configuration))
-        records.append(run(tonight, "stale-read", promised=False, configuration=unpromised))
+        records.append(run(tonight, "stale-read", guaranteed=False, configuration=unguaranteed))
         triaged = triage(records)
         for finding in triaged.findings:
             states_by_finding.setdefault(finding.id, []).append(finding.state)
-        assert {finding.state for finding in triaged.findings if finding.configuration == unpromised} == {"known"}
+        assert {finding.state for finding in triaged.findings if finding.configuration == unguaranteed} == {"known"}
 
     timelines = [timeline for timeline in states_by_finding.values() if "known" not in timeline]
     assert len(timelines) == 20
@@ -167,12 +167,12 @@ def test_the_wilson_interval_has_its_published_values() -> None:
     assert estimate_share(0, 0) == (0.0, 1.0)
 
 
-def test_an_allowed_failure_does_not_hide_a_broken_promise() -> None:
+def test_an_allowed_failure_does_not_hide_a_broken_guarantee() -> None:
     broken = run(1, "lost-write", seed=2)
     for records in (
-        [broken, run(1, "lost-write", seed=3, promised=False)],
-        [run(1, "lost-write", promised=False), broken],
-        [run(0, "lost-write", promised=False), broken],
+        [broken, run(1, "lost-write", seed=3, guaranteed=False)],
+        [run(1, "lost-write", guaranteed=False), broken],
+        [run(0, "lost-write", guaranteed=False), broken],
     ):
         [finding] = triage(records).findings
         assert (finding.state, finding.example) == ("new", broken)
@@ -190,7 +190,7 @@ def test_an_untested_night_resolves_nothing() -> None:
     records = [run(0, "lost-write")]
     for number in range(1, RESOLVED_AFTER + 1):
         records.append(run(number))
-        records += [run(number, "stale-read", promised=False, decided=0, seed=seed) for seed in (2, 3)]
+        records += [run(number, "stale-read", guaranteed=False, decided=0, seed=seed) for seed in (2, 3)]
     assert list_states(triage(records)) == {
         ("kill", "lost-write"): "open",
         ("kill", "stale-read"): "known",

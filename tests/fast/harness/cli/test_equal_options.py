@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 
 from splitbrain.base import registry
+from splitbrain.guarantees.cells import Cell
 from splitbrain.harness.campaigns.night import matrix
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.products import Option
 from splitbrain.harness.runs import resolve
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.interfaces.options import unprefix_options
-from splitbrain.promises.cells import Cell
 from splitbrain.system_under_test.etcd import Etcd
 from splitbrain.workloads.register import WORKLOAD
 
@@ -67,6 +67,6 @@ def test_the_repeat_command_prefixes_ambiguous_options(parse_plan: Any) -> None:
 def test_a_row_of_the_matrix_prefixes_ambiguous_options(monkeypatch: pytest.MonkeyPatch) -> None:
     workload = replace(WORKLOAD, options=(*WORKLOAD.options, Option("read", 0.5, "share of reads")))
     monkeypatch.setattr(matrix, "registry", Parts(Etcd(), workload))
-    cell = Cell(workload="register", configuration={"read": "serializable"}, faults=(), promises={})
+    cell = Cell(workload="register", configuration={"read": "serializable"}, faults=(), guarantees={})
     plan = matrix.build_row_plan(cell, "etcd", "docker")
     assert (plan.options["read"], plan.options["etcd-read"]) == (0.5, "serializable")

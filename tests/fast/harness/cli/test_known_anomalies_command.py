@@ -45,7 +45,7 @@ def end_as(step: str, case: NightCase, store: Path) -> CaseResult[None]:
     """Make a case whose run has this outcome, or shows this anomaly."""
     result = Result(step, "", "", Counts(0, 0, 0, 0), ())
     if step in (FOUND, OTHER):
-        finding = Finding(kind=find_kind(step), count=3, checker="c", guarantees=(), promised=True)
+        finding = Finding(kind=find_kind(step), count=3, checker="c", guarantees=(), guaranteed=True)
         result = structs.replace(result, outcome="violation", findings=(finding,))
     run = create_run(store, case.plan)
     run.write("verdict.json", result.to_json())

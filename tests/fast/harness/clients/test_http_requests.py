@@ -91,12 +91,12 @@ def test_a_variable_with_a_line_break_is_refused_and_not_shown(monkeypatch: pyte
     assert "hunter2" not in str(refusal.value)
 
 
-@pytest.mark.parametrize("promise", ["eventual", "durability"])
-def test_a_list_whose_reads_may_lag_is_refused_with_advice_that_works(promise: str) -> None:
+@pytest.mark.parametrize("guarantee", ["eventual", "durability"])
+def test_a_list_whose_reads_may_lag_is_refused_with_advice_that_works(guarantee: str) -> None:
     request = "POST /items/{key} {value}"
     with pytest.raises(PlanError, match="as --http-add, with --check eventual"):
-        resolve(plan_with(READ | {"http_append": request}, promises=(promise,)))
-    test = resolve(plan_with(READ | {"http_add": request}, promises=("eventual",)))
+        resolve(plan_with(READ | {"http_append": request}, guarantees=(guarantee,)))
+    test = resolve(plan_with(READ | {"http_add": request}, guarantees=("eventual",)))
     assert [checker.info.name for checker in test.checkers] == ["eventual"]
 
 

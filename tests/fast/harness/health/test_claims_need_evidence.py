@@ -14,7 +14,7 @@ from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.upgrade import UPGRADED
 from splitbrain.harness.judging.run_facts import find_log_checkers
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.promises import find_judged, find_untested_promises
+from splitbrain.harness.runs.guarantees import find_judged, find_untested_guarantees
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.answers import MALFORMED
@@ -91,14 +91,14 @@ class RunCopy:
     def evidence(self):
         history = read_history(self.run.history_path)
         _, unread = find_log_checkers(self.run, self.test.plan, self.test.system, history)
-        untested = find_untested_promises(self.test)
+        untested = find_untested_guarantees(self.test)
         return RecordedRun(
             history=history,
             plan=self.test.plan,
             servers=read_servers(history.events),
             unread_logs=unread,
             checked=find_judged(self.test),
-            untested_promises=untested,
+            untested_guarantees=untested,
             caveats=self.caveats,
         )
 
@@ -178,8 +178,8 @@ def accept_writes_only_after_the_workload(copy):
     copy.observation("writes").update(failed_s=60)
 
 
-def add_a_promise_without_a_checker(copy):
-    plan = structs.replace(copy.test.plan, promises=("read-your-writes", "serializable"))
+def add_a_guarantee_without_a_checker(copy):
+    plan = structs.replace(copy.test.plan, guarantees=("read-your-writes", "serializable"))
     copy.test = replace(copy.test, plan=plan)
 
 
@@ -226,7 +226,7 @@ def overrun_the_default_stop(copy):
 DAMAGES = {
     "_need_every_node_upgraded": ask_for_an_upgrade,
     "_need_service_with_mixed_versions": upgrade_all_nodes_at_once,
-    "_note_untested_promises": add_a_promise_without_a_checker,
+    "_note_untested_guarantees": add_a_guarantee_without_a_checker,
     "_need_every_kind_of_operation": refuse_all_reads,
     "_need_enough_successes": lambda copy: refuse(copy.answers()[19:]),
     "_need_fitting_answers": garble_an_answer,

@@ -166,7 +166,7 @@ def test_a_long_run_keeps_its_expected_anomalies_and_shows_them_again_without_a_
     assert make_run(capsys, tmp_path, "--replication", "async", "--read", "follower") == "violation"
     verdict = tmp_path / "latest" / "verdict.json"
     findings = json.loads(verdict.read_text())["findings"]
-    assert findings[0]["promised"] is False
+    assert findings[0]["guaranteed"] is False
     assert check_json(capsys, tmp_path / "latest", *SMALL)["findings"] == findings
     verdict.unlink()
     result = check_json(capsys, tmp_path / "latest", *SMALL)

@@ -6,6 +6,8 @@ from msgspec.structs import replace
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.guarantees.explain import RunGuarantees
+from splitbrain.guarantees.table import Break, GuaranteeTable, stale_reads
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.health.missing_data import DOES_NOT_EXIST
 from splitbrain.harness.judging.judge import judge
@@ -16,8 +18,6 @@ from splitbrain.history.exit_reasons import find_exit_reason
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 from splitbrain.history.servers import ServerExit
 from splitbrain.plan import Plan
-from splitbrain.promises.explain import RunPromises
-from splitbrain.promises.table import Break, PromiseTable, stale_reads
 from splitbrain.verdicts.fault_facts import find_facts
 from tests.support.made_servers import make_servers
 
@@ -39,13 +39,13 @@ def fault(kind):
 def judge_run(*parts, breaks=(), checkers=()):
     events = [op for part in parts for op in part]
     events = [replace(op, index=index, time=index * 10**6) for index, op in enumerate(events)]
-    promises = RunPromises(system="store", table=PromiseTable({}, *breaks), settings={})
-    run = RunFacts(plan=Plan(nodes=3), promises=promises)
+    guarantees = RunGuarantees(system="store", table=GuaranteeTable({}, *breaks), settings={})
+    run = RunFacts(plan=Plan(nodes=3), guarantees=guarantees)
     return judge(History(Header(model="register"), events), [Linearizability("register"), *checkers], Budget(10), run)
 
 
 def list_bugs(result):
-    return [finding.kind.name for finding in result.findings if finding.promised is not False]
+    return [finding.kind.name for finding in result.findings if finding.guaranteed is not False]
 
 
 STALE_READ = [*call("write", 1), *call("write", 2), *call("read", 1)]
@@ -74,10 +74,10 @@ def test_a_write_that_only_an_allowed_stale_read_missed_leaves_no_doubt():
 
 
 @pytest.mark.parametrize("kind", ["corrupt", "disk-lying-fsync"])
-def test_a_wrong_answer_is_not_promised_after_a_fault_that_voids_promises_but_is_before(kind):
+def test_a_wrong_answer_is_not_guaranteed_after_a_fault_that_voids_guarantees_but_is_before(kind):
     after = judge_run(fault(kind), STALE_READ)
     assert after.outcome == "untested"
-    assert f"no system promises anything after {kind}-1" in after.reason
+    assert f"no system guarantees anything after {kind}-1" in after.reason
     assert list_bugs(judge_run(STALE_READ, fault(kind))) == ["stale-read"]
 
 
@@ -91,7 +91,7 @@ def test_a_fault_that_allows_stale_reads_does_not_excuse_those_before_it():
 def test_what_was_acknowledged_must_hold_under_a_disk_error(kind):
     result = judge_run(fault(kind), STALE_READ)
     assert result.outcome == "violation"
-    assert result.findings[0].promised
+    assert result.findings[0].guaranteed
 
 
 @pytest.mark.parametrize(
@@ -105,11 +105,11 @@ def test_what_was_acknowledged_must_hold_under_a_disk_error(kind):
     ],
 )
 def test_a_fault_excuses_what_the_faults_that_it_can_amount_to_excuse(named, alike, unlike):
-    table = PromiseTable({}, Break("linearizability", "it is weak", faults=named))
-    promises = RunPromises(system="store", table=table, settings={})
+    table = GuaranteeTable({}, Break("linearizability", "it is weak", faults=named))
+    guarantees = RunGuarantees(system="store", table=table, settings={})
     for kind in f"{alike} {unlike}".split():
-        explanation = promises.explain_guarantee(promises.match_faults({kind: find_facts(kind)}), "linearizability")
-        is_excused = explanation is not None and not explanation.promised
+        explanation = guarantees.explain_guarantee(guarantees.match_faults({kind: find_facts(kind)}), "linearizability")
+        is_excused = explanation is not None and not explanation.guaranteed
         assert is_excused == (kind in alike.split()), kind
 
 

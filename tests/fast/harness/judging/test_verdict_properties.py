@@ -38,7 +38,7 @@ def add_exemptions(monkeypatch, *added):
 
 
 def list_counting(result):
-    return {(each.kind.name, each.count, each.promised) for each in result.findings if each.promised is not False}
+    return {(each.kind.name, each.count, each.guaranteed) for each in result.findings if each.guaranteed is not False}
 
 
 # ── time ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -169,15 +169,15 @@ def test_a_run_that_lacks_evidence_is_never_valid(remove, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("options", "promised"), [("--read follower", {False}), ("--read follower --bug cas-outside-log", {True, False})]
+    ("options", "guaranteed"), [("--read follower", {False}), ("--read follower --bug cas-outside-log", {True, False})]
 )
-def test_run_check_hunt_and_nightly_agree_on_the_findings_of_one_run(options, promised, tmp_path):
+def test_run_check_hunt_and_nightly_agree_on_the_findings_of_one_run(options, guaranteed, tmp_path):
     load = "--nodes 3 --keys 1 --rate 1000 --time-limit 0.3 --nemesis none --seed 1"
     assert main(["run", *f"{load} {options}".split(), "--store", str(tmp_path)]) == 1
     run = Run((tmp_path / "latest").resolve())
     result = run.result()
-    assert {finding.promised for finding in result.findings} == promised
-    bugs = {finding.kind.name for finding in result.findings if finding.promised}
+    assert {finding.guaranteed for finding in result.findings} == guaranteed
+    bugs = {finding.kind.name for finding in result.findings if finding.guaranteed}
 
     (run.path / "verdict.json").unlink()
     assert main(["check", str(run.path)]) == 1

@@ -11,7 +11,7 @@ import pytest
 from splitbrain.archive.record import RunConfiguration
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness.publishing.records import configuration_of, versions_of
-from splitbrain.harness.runs.promises import promises_of
+from splitbrain.harness.runs.guarantees import guarantees_of
 from splitbrain.harness.runs.resolve import find_system
 from splitbrain.plan import Plan, Thresholds
 from splitbrain.reports.counterexample.logs import read_origin
@@ -32,16 +32,16 @@ def test_the_image_of_a_product_is_named_by_its_digest() -> None:
     }
 
 
-@pytest.mark.parametrize(("replication", "promised"), [("async", False), ("quorum", True)])
-def test_the_system_says_whether_it_promises_what_broke(replication: str, promised: bool) -> None:
+@pytest.mark.parametrize(("replication", "guaranteed"), [("async", False), ("quorum", True)])
+def test_the_system_says_whether_it_guarantees_what_broke(replication: str, guaranteed: bool) -> None:
     from splitbrain.harness.cli import plan_arguments
 
     plan = plan_arguments.parse(["--replication", replication, "--seed", "1"])[1].plan
-    promises = promises_of(plan, find_system(plan.system))
+    guarantees = guarantees_of(plan, find_system(plan.system))
     [lost_write] = [kind for kind in COMMON_KINDS if kind.name == "lost-write"]
-    explanation = promises.explain_anomaly(["partition"], lost_write, ["durability"]) if promises else None
-    assert (explanation.promised if explanation else None) is promised
-    assert promises is None or promises.explain_anomaly(["partition"], lost_write, ["no-such-guarantee"]) is None
+    explanation = guarantees.explain_anomaly(["partition"], lost_write, ["durability"]) if guarantees else None
+    assert (explanation.guaranteed if explanation else None) is guaranteed
+    assert guarantees is None or guarantees.explain_anomaly(["partition"], lost_write, ["no-such-guarantee"]) is None
 
 
 def test_plans_that_can_find_different_things_are_different_configurations() -> None:

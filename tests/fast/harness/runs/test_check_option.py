@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.base.errors import UsageError
 from splitbrain.harness.cli import main, plan_arguments
-from splitbrain.harness.runs.promises import find_judged, promises_of
+from splitbrain.harness.runs.guarantees import find_judged, guarantees_of
 from splitbrain.harness.runs.repeat_command import repeat_command
 from tests.support.any_machine import pretend_docker_works
 from tests.support.ground_truth import GUARANTEES, MAIN_JOB
@@ -53,7 +53,9 @@ def test_it_chooses_the_workload_and_exactly_the_named_checkers(options, workloa
 def test_checked_means_guaranteed_unless_a_table_or_the_plan_decides(options, is_bug, monkeypatch):
     pretend_docker_works(monkeypatch)
     test = parse(f"{options} {THREE}")
-    assert promises_of(test.plan, test.system).explain_guarantee({"partition"}, "read-your-writes").promised is is_bug
+    assert (
+        guarantees_of(test.plan, test.system).explain_guarantee({"partition"}, "read-your-writes").guaranteed is is_bug
+    )
 
 
 @pytest.mark.parametrize(
@@ -114,7 +116,7 @@ def run_for_outcomes(options, store, capsys):
     }
 
 
-def test_a_promise_that_is_not_checked_gets_a_row(tmp_path, capsys):
+def test_a_guarantee_that_is_not_checked_gets_a_row(tmp_path, capsys):
     options = "--check linearizability --check linearizability,causal --nemesis none --time-limit 0.5"
     assert run_for_outcomes(options, tmp_path, capsys)["causal"] == "untested"
 

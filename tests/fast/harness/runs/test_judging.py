@@ -130,12 +130,12 @@ def test_a_failure_of_the_infrastructure_is_no_verdict_where_nothing_was_violate
     [
         (
             {"read": "serializable"},
-            " etcd with --read serializable does not promise linearizability; --read linearizable does.",
+            " etcd with --read serializable does not guarantee linearizability; --read linearizable does.",
         ),
         ({"read": "linearizable"}, ""),
     ],
 )
-def test_a_broken_guarantee_that_was_not_promised_names_the_option_that_promises_it(tmp_path, options, hint):
+def test_a_broken_guarantee_that_was_not_guaranteed_names_the_option_that_guarantees_it(tmp_path, options, hint):
     run = create_run(tmp_path, Plan(system="etcd", options=options))
     later_read = """{"index":4,"time":40,"process":1,"f":"read","key":"k"}
 {"index":5,"time":50,"process":1,"type":"ok","f":"read","key":"k","value":1}

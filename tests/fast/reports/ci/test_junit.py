@@ -41,7 +41,7 @@ def test_a_valid_run_passes_everywhere() -> None:
     assert [suite.get(name) for name in ("tests", "failures", "errors", "skipped")] == ["4", "0", "0", "0"]
 
 
-def test_a_broken_promise_is_a_failure_with_the_sentence() -> None:
+def test_a_broken_guarantee_is_a_failure_with_the_sentence() -> None:
     history = stale_history()
     suite = render_suite(result_of(history, [stale_anomaly(history)]))
     assert statuses(suite) == {

@@ -1,4 +1,4 @@
-"""Counterexamples of histories, logs and promises that are small enough to check by eye."""
+"""Counterexamples of histories, logs and guarantees that are small enough to check by eye."""
 
 from __future__ import annotations
 
@@ -12,6 +12,8 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Sequential
+from splitbrain.guarantees.explain import RunGuarantees
+from splitbrain.guarantees.table import Break, GuaranteeTable, stale_reads
 from splitbrain.harness.judging.exemptions import CheckedRun
 from splitbrain.harness.judging.findings import explain_symptoms, list_findings
 from splitbrain.harness.judging.judge import judge
@@ -21,8 +23,6 @@ from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.servers import Limit, Overrun
 from splitbrain.plan import Plan
-from splitbrain.promises.explain import RunPromises
-from splitbrain.promises.table import Break, PromiseTable, stale_reads
 from splitbrain.reports.counterexample import Counterexample, CounterexampleSources, build_counterexample
 from splitbrain.reports.counterexample.calls import read_call
 from splitbrain.reports.counterexample.groups import group_anomalies, with_counterexample
@@ -31,7 +31,7 @@ from splitbrain.reports.counterexample.nodes import build_node_rows
 from splitbrain.reports.counterexample.picture import draw_run
 from splitbrain.reports.counterexample.structure import LogLine, NodeFault, NodeRow, RoleSpan, Why
 from splitbrain.reports.terminal.report import format_counterexample
-from splitbrain.system_under_test.leader_follower.promises import PROMISES
+from splitbrain.system_under_test.leader_follower.guarantees import GUARANTEES
 from splitbrain.system_under_test.leader_follower.system import EVENTS
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 from splitbrain.verdicts.anomalies import merge_symptoms
@@ -43,11 +43,11 @@ Operation = tuple[int, str, Any, Any, str]
 """Process, function, argument, result, outcome."""
 
 
-def with_findings(result, promises):
-    """Explain the findings of a result by these promises, as if its faults had all begun with the run."""
+def with_findings(result, guarantees):
+    """Explain the findings of a result by these guarantees, as if its faults had all begun with the run."""
     faults = [FaultWindow(fault.fault, fault.kind) for fault in result.faults]
     run = CheckedRun(
-        plan=Plan(), history=History(Header(), ()), faults=faults, verdicts=result.verdicts, promises=promises
+        plan=Plan(), history=History(Header(), ()), faults=faults, verdicts=result.verdicts, guarantees=guarantees
     )
     findings = tuple(list_findings(run))
     return msgspec.structs.replace(result, findings=findings, symptoms=tuple(explain_symptoms(run, findings)))
@@ -220,16 +220,16 @@ def lost_append() -> History:
 
 
 def test_the_verdict_carries_a_symptom_and_the_judge_says_whether_it_is_a_bug() -> None:
-    promises = RunPromises("store", PromiseTable({}, guarantees=["transactions"]), {})
-    judged = with_findings(judge_by_model(lost_append()), promises)
+    guarantees = RunGuarantees("store", GuaranteeTable({}, guarantees=["transactions"]), {})
+    judged = with_findings(judge_by_model(lost_append()), guarantees)
     result = msgspec.json.decode(judged.to_json(), type=Result)
     [symptom] = result.verdicts[0].symptoms
     assert [(case.earlier, case.culprit, case.key, case.value) for case in symptom.cases] == [(0, 2, "k", 1)]
-    assert [(finding.kind.name, finding.promised) for finding in result.symptoms] == [("lost-append", True)]
+    assert [(finding.kind.name, finding.guaranteed) for finding in result.symptoms] == [("lost-append", True)]
     assert "lost-append" not in [finding.kind.name for finding in result.findings]
     assert [finding.kind.name for finding in merge_symptoms(result)] == ["lost-append", result.findings[0].kind.name]
     counterexample = build_counterexample(result, CounterexampleSources(lost_append()))
-    assert (counterexample.headline, counterexample.why.promised) == ("An appended value disappeared", True)
+    assert (counterexample.headline, counterexample.why.guaranteed) == ("An appended value disappeared", True)
 
 
 def test_a_result_that_was_stored_without_symptoms_is_told_by_its_anomalies() -> None:
@@ -468,41 +468,41 @@ def explain_lost_write(settings: dict[str, Any], fault: str) -> Why | None:
     result = msgspec.structs.replace(
         judge_by_model(recorded), faults=(build_evidence(f"{fault}-1", fault, proven=True),)
     )
-    result = with_findings(result, RunPromises("store", PROMISES, SAFE | settings))
+    result = with_findings(result, RunGuarantees("store", GUARANTEES, SAFE | settings))
     return build_counterexample(result, CounterexampleSources()).why
 
 
-def test_the_reason_names_the_one_option_that_gives_the_promise_up() -> None:
+def test_the_reason_names_the_one_option_that_gives_the_guarantee_up() -> None:
     reason = explain_lost_write({"replication": "async"}, "partition")
     assert reason is not None
-    assert not reason.promised
+    assert not reason.guaranteed
     assert reason.text == 'With --replication async, a leader says "done" before others know.'
     assert (reason.option, reason.remedy) == ("--replication async", "--replication quorum")
 
 
-def test_a_broken_promise_is_called_a_bug() -> None:
+def test_a_broken_guarantee_is_called_a_bug() -> None:
     reason = explain_lost_write({}, "partition")
     assert reason is not None
-    assert reason.promised
+    assert reason.guaranteed
     assert reason.text.startswith("This is a bug")
 
 
-def test_a_level_that_transactions_break_is_looked_up_as_a_promise_of_transactions() -> None:
+def test_a_level_that_transactions_break_is_looked_up_as_a_guarantee_of_transactions() -> None:
     recorded = write_skew()
     result = judge_by_model(recorded)
     options = {option.name: option.default for option in POSTGRES.options}
-    result = with_findings(result, RunPromises("postgres", POSTGRES.promises, options | {"read": "primary"}))
+    result = with_findings(result, RunGuarantees("postgres", POSTGRES.guarantees, options | {"read": "primary"}))
     reason = build_counterexample(result, CounterexampleSources(recorded)).why
     assert reason is not None
-    assert not reason.promised
+    assert not reason.guaranteed
     assert reason.remedy == "--isolation serializable"
 
 
-def test_promises_that_do_not_know_a_fault_give_no_reason_unless_they_hold_under_all() -> None:
+def test_guarantees_that_do_not_know_a_fault_give_no_reason_unless_they_hold_under_all() -> None:
     assert explain_lost_write({"fsync": "never"}, "postgres-failover") is None
     reason = explain_lost_write({}, "postgres-failover")
     assert reason is not None
-    assert reason.promised
+    assert reason.guaranteed
 
 
 def test_counterexample_json_is_deterministic_and_omits_unknown_fields() -> None:
@@ -595,17 +595,17 @@ def test_a_killed_leader_is_no_second_leader_although_its_log_announces_no_resta
     [
         ("local", "never", "With --fsync never, nothing is synced."),
         ("local", "always", None),
-        ("leader", "always", "This is a bug: the configuration promises it."),
+        ("leader", "always", "This is a bug: the configuration guarantees it."),
     ],
 )
 def test_stale_reads_do_not_excuse_a_lost_element(read: str, fsync: str, expected: str | None) -> None:
-    promises = PromiseTable(
+    guarantees = GuaranteeTable(
         {"read": ("leader", "local"), "fsync": ("always", "never")},
         stale_reads(read=["local"]),
         Break("durability linearizability", "nothing is synced", fsync=["never"]),
     )
     recorded = make_history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
-    result = with_findings(judge_by_model(recorded), RunPromises("store", promises, {"read": read, "fsync": fsync}))
+    result = with_findings(judge_by_model(recorded), RunGuarantees("store", guarantees, {"read": read, "fsync": fsync}))
     counterexample = build_counterexample(result, CounterexampleSources(recorded))
     reason = counterexample.why.text if counterexample.why else None
     assert reason == expected

@@ -11,7 +11,7 @@ from splitbrain.base import plugin_files, registry
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.cli import main
 from splitbrain.harness.faults.process import KILL
-from splitbrain.harness.runs.promises import promises_of
+from splitbrain.harness.runs.guarantees import guarantees_of
 from splitbrain.harness.shrink.replay import replay
 from splitbrain.history.reader import read_history
 from splitbrain.reports.counterexample.faults import describe_fault_end, describe_fault_start
@@ -118,6 +118,6 @@ def test_a_misspelled_fact_is_refused():
         ("postgres", "postgres-failover", "postgres-failover"),
     ],
 )
-def test_a_table_of_promises_takes_a_new_fault_for_one_that_does_the_same(system, like, counts_as):
-    promises = promises_of(Plan(system=system), registry.load("systems", system))
-    assert promises.match_faults({"mine": find_facts(like)}) == {counts_as}
+def test_a_table_of_guarantees_takes_a_new_fault_for_one_that_does_the_same(system, like, counts_as):
+    guarantees = guarantees_of(Plan(system=system), registry.load("systems", system))
+    assert guarantees.match_faults({"mine": find_facts(like)}) == {counts_as}

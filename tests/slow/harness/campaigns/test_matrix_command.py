@@ -6,11 +6,11 @@ import signal
 import msgspec
 import pytest
 
+from splitbrain.guarantees.table import GuaranteeStatus
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.night import matrix as rows
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.resolve import select
-from splitbrain.promises.table import Promise
 from tests.support.campaigns import make_cases_here, make_here
 
 FEW = ("--runs", "1", "--time-limit", "3")
@@ -36,18 +36,18 @@ def list_rows(night):
     return [(row["expect"], row["outcomes"], row["exit_code"]) for row in night["configurations"]]
 
 
-def test_a_row_may_break_what_it_does_not_promise(matrix) -> None:
+def test_a_row_may_break_what_it_does_not_guarantee(matrix) -> None:
     code, night = matrix("--only", FOLLOWERS, "--time-limit", "6")
     assert code == night["exit_code"] == 0
     assert list_rows(night) == [("may break", {"violation": 1}, 0)]
 
 
-def test_a_promise_that_is_not_kept_is_a_failure_and_its_run_is_kept(matrix, monkeypatch) -> None:
+def test_a_guarantee_that_is_not_kept_is_a_failure_and_its_run_is_kept(matrix, monkeypatch) -> None:
     (row,) = [cell for cell in rows.list_rows("leader-follower", "sim") if FOLLOWERS in cell.describe()]
-    wish = Promise(True, "we wish it did")
-    wished = msgspec.structs.replace(row, promises=row.promises | {"read-your-writes": wish})
+    wish = GuaranteeStatus(True, "we wish it did")
+    wished = msgspec.structs.replace(row, guarantees=row.guarantees | {"read-your-writes": wish})
     monkeypatch.setattr(rows, "choose_cells", lambda *_: [wished])
-    monkeypatch.setattr(type(select({}).system.promises), "promise", lambda *_: wish)
+    monkeypatch.setattr(type(select({}).system.guarantees), "guarantee", lambda *_: wish)
     code, night = matrix("--time-limit", "6")
     assert code == 1
     assert list_rows(night) == [("may break", {"violation": 1}, 1)]

@@ -13,7 +13,7 @@ from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.judging.installed_kinds import list_installed_kinds
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.run_facts import RunFacts
-from splitbrain.harness.runs.promises import promises_of
+from splitbrain.harness.runs.guarantees import guarantees_of
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.verdicts.result import Result
 from tests.support.second_names import rename_kind, to_first_names
@@ -50,7 +50,7 @@ class Reporter:
 
 def describe_run(arguments: str) -> RunFacts:
     _, test = plan_arguments.parse([*arguments.split(), "--nemesis", "none", "--seed", "1"])
-    return RunFacts(test.plan, promises=promises_of(test.plan, test.system))
+    return RunFacts(test.plan, guarantees=guarantees_of(test.plan, test.system))
 
 
 def judge_reported(run: RunFacts | None, checker: Reporter) -> Result:
@@ -58,7 +58,7 @@ def judge_reported(run: RunFacts | None, checker: Reporter) -> Result:
 
 
 @pytest.mark.parametrize(
-    ("declared", "promised"),
+    ("declared", "guaranteed"),
     [
         ({}, True),
         ({"cause": "lost write"}, True),
@@ -67,12 +67,12 @@ def judge_reported(run: RunFacts | None, checker: Reporter) -> Result:
     ],
 )
 def test_stale_reads_excuse_a_new_anomaly_only_if_its_kind_says_so(
-    declared: dict[str, Any], promised: bool | None
+    declared: dict[str, Any], guaranteed: bool | None
 ) -> None:
     kind = msgspec.structs.replace(NEW, **declared)
     [finding] = judge_reported(describe_run(STALE_ETCD), Reporter((kind,))).findings
-    assert (finding.kind, finding.count, finding.promised) == (kind, 1, promised)
-    assert finding.remedy == ("--read linearizable" if promised is False else "")
+    assert (finding.kind, finding.count, finding.guaranteed) == (kind, 1, guaranteed)
+    assert finding.remedy == ("--read linearizable" if guaranteed is False else "")
 
 
 def test_an_anomaly_without_a_kind_is_a_bug() -> None:
@@ -81,12 +81,12 @@ def test_an_anomaly_without_a_kind_is_a_bug() -> None:
             return msgspec.structs.replace(super().check(history, budget), kinds=())
 
     [finding] = judge_reported(describe_run(STALE_ETCD), Undeclared((NEW,))).findings
-    assert finding.promised is True
+    assert finding.guaranteed is True
     assert finding.text == "1 case of new"
 
 
 @pytest.mark.parametrize(
-    ("declared", "promised"),
+    ("declared", "guaranteed"),
     [
         ({}, True),
         ({"forbidden_from": "read-committed"}, True),
@@ -95,11 +95,11 @@ def test_an_anomaly_without_a_kind_is_a_bug() -> None:
     ],
 )
 def test_a_weak_isolation_level_excuses_a_new_anomaly_only_if_its_kind_says_so(
-    declared: dict[str, Any], promised: bool
+    declared: dict[str, Any], guaranteed: bool
 ) -> None:
     checker = Reporter((msgspec.structs.replace(NEW, **declared),), guarantees=("serializable", "transactions"))
     [finding] = judge_reported(describe_run("postgres -w txn"), checker).findings
-    assert finding.promised is promised
+    assert finding.guaranteed is guaranteed
 
 
 def test_a_bug_comes_before_a_more_severe_anomaly_that_is_allowed() -> None:
@@ -107,8 +107,8 @@ def test_a_bug_comes_before_a_more_severe_anomaly_that_is_allowed() -> None:
     checker = Reporter((allowed, NEW))
     assert [finding.kind for finding in judge_reported(describe_run(STALE_ETCD), checker).findings] == [NEW, allowed]
 
-    without_promises = judge_reported(None, checker).findings
-    assert [(finding.kind, finding.promised) for finding in without_promises] == [(allowed, None), (NEW, None)]
+    without_guarantees = judge_reported(None, checker).findings
+    assert [(finding.kind, finding.guaranteed) for finding in without_guarantees] == [(allowed, None), (NEW, None)]
 
 
 def test_a_misspelled_cause_is_refused() -> None:
@@ -136,5 +136,5 @@ def test_every_built_in_kind_is_judged_and_told_alike_under_a_second_name(
         assert to_first_names(second) == to_first_names(first), kind.name
         counterexamples = [build_counterexample(result, CounterexampleSources(HISTORY)) for result in (first, second)]
         assert to_first_names(counterexamples[1]) == to_first_names(counterexamples[0]), kind.name
-        answers.add(first.findings[0].promised)
+        answers.add(first.findings[0].guaranteed)
     assert answers >= {True, False}

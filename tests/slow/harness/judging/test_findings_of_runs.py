@@ -15,7 +15,7 @@ from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.harness.publishing.counterexamples import build_run_counterexample
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.promises import promises_of
+from splitbrain.harness.runs.guarantees import guarantees_of
 from splitbrain.verdicts.anomalies import list_anomalies
 from tests.support import ROOT, documents
 from tests.support.second_names import PREFIX, Renaming, to_first_names
@@ -43,7 +43,7 @@ def test_the_document_adds_an_anomaly_that_is_shown_without_its_file(
 
     assert main([*command, "--store", str(store)]) == 1
     [finding] = Run(store / "latest").result().findings
-    assert (finding.kind.name, finding.promised) == ("empty-read", not has_cause)
+    assert (finding.kind.name, finding.guaranteed) == ("empty-read", not has_cause)
     printed = capsys.readouterr().out
 
     shutil.rmtree(plugin.parent)
@@ -71,12 +71,12 @@ def test_the_anomalies_of_a_weak_setting_are_no_bugs_and_are_told_alike_under_se
     _, test = plan_arguments.parse(shlex.split(f"-w {workload} {settings} --time-limit 4 --seed 1"))
     finished = execute(test, tmp_path)
     assert finished.result.outcome == "violation"
-    assert not any(finding.promised for finding in finished.result.findings)
+    assert not any(finding.guaranteed for finding in finished.result.findings)
     for numbered in list_anomalies(finished.result):
         declared = {kind.name for verdict in finished.result.verdicts for kind in verdict.kinds}
         assert numbered.anomaly.name in declared
 
-    facts = RunFacts(test.plan, promises=promises_of(test.plan, test.system))
+    facts = RunFacts(test.plan, guarantees=guarantees_of(test.plan, test.system))
     renaming = [Renaming(checker) for checker in test.checkers]
     first = judge(finished.history, test.checkers, Budget(60), facts, verify="none")
     second = judge(finished.history, renaming, Budget(60), facts, verify="none")

@@ -375,13 +375,13 @@ def test_a_replica_that_lacks_a_key_is_a_bug_also_where_stale_reads_are_allowed(
     forgetful_n2.append(key)
     result = execute(resolve({**PLAN, "workload": workload, "options": {"read": "follower"}}), tmp_path).result
     assert result.outcome == "violation"
-    assert [finding.kind.name for finding in result.findings if finding.promised] == ["replicas-differ"]
+    assert [finding.kind.name for finding in result.findings if finding.guaranteed] == ["replicas-differ"]
 
 
 def test_replicas_may_differ_if_the_plan_says_so(forgetful_n2, tmp_path):
     forgetful_n2.append("w4")
     result = execute(resolve({**PLAN, "options": {"read": "follower", "converges": False}}), tmp_path).result
-    assert not any(finding.promised for finding in result.findings)
+    assert not any(finding.guaranteed for finding in result.findings)
 
 
 def test_a_write_is_not_called_lost_because_one_replica_answers_all_final_reads(forgetful_n2, monkeypatch, tmp_path):
@@ -396,4 +396,4 @@ def test_a_write_is_not_called_lost_because_one_replica_answers_all_final_reads(
 
     monkeypatch.setattr(LeaderFollower, "client", create_client_of_n2)
     result = execute(resolve({**PLAN, "options": {"read": "follower"}}), tmp_path).result
-    assert [finding.kind.name for finding in result.findings if finding.promised] == ["replicas-differ"]
+    assert [finding.kind.name for finding in result.findings if finding.guaranteed] == ["replicas-differ"]

@@ -39,7 +39,7 @@ NOT_IN_HISTORY = {
         "check",
         "checkers",
         "level",
-        "promises",
+        "guarantees",
         "stop_on_violation",
         "converges",
     },

@@ -64,12 +64,12 @@ VARIATIONS = {
     "check": Variation(["read-your-writes"]),
     "checkers": Variation(["statistics"]),
     "level": Variation("read-committed", {"workload": "txn", **STALE}),
-    "promises": Variation(["durability"], {"workload": "register", **STALE}),
+    "guarantees": Variation(["durability"], {"workload": "register", **STALE}),
     "faults": Variation([{"kind": "kill", "at_s": 0.3, "duration_s": 0.2, "target": "n2"}]),
     "operations": Variation(
         [{"at_s": 0.1, "f": "write", "key": "x", "value": 1}, {"f": "read", "key": "x", "phase": "final"}]
     ),
-    "stop_on_violation": Variation(True, {"workload": "register", "promises": ["linearizability"], **STALE}),
+    "stop_on_violation": Variation(True, {"workload": "register", "guarantees": ["linearizability"], **STALE}),
     "watch_files": Variation(True),
     "thresholds": Variation({"success_share_min": 1.0}),
     "world": Variation({"scheduler": "random"}),

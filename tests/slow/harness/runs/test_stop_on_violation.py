@@ -9,15 +9,15 @@ from splitbrain.harness.cli import main
 WEAK = ["run", "--on", "sim", "--seed", "3", "--replication", "async", "--read", "follower", "--nemesis", "none"]
 
 
-def run(tmp_path, capsys, *words, promised="linearizability"):
-    promises = ["--check", f"{promised},durability"] if promised else []
-    code = main([*WEAK, *promises, "--stop-on-violation", "--json", "--store", str(tmp_path), *words])
+def run(tmp_path, capsys, *words, guaranteed="linearizability"):
+    guarantees = ["--check", f"{guaranteed},durability"] if guaranteed else []
+    code = main([*WEAK, *guarantees, "--stop-on-violation", "--json", "--store", str(tmp_path), *words])
     return code, json.loads(capsys.readouterr().out)
 
 
 @pytest.mark.parametrize(("workload", "guarantee"), [("session", "read-your-writes"), ("register", "linearizability")])
 def test_a_weak_system_is_stopped_at_its_first_violation(tmp_path, capsys, workload, guarantee):
-    code, result = run(tmp_path, capsys, "--workload", workload, promised=guarantee)
+    code, result = run(tmp_path, capsys, "--workload", workload, guaranteed=guarantee)
     assert code == 1
     assert result["outcome"] == "violation"
     assert result["truncated"].startswith("The run was stopped ")
@@ -33,12 +33,12 @@ def test_a_weak_system_is_stopped_at_its_first_violation(tmp_path, capsys, workl
 
 
 def test_an_anomaly_that_the_settings_allow_does_not_stop_a_run(tmp_path, capsys):
-    _, result = run(tmp_path, capsys, "--workload", "register", "--time-limit", "3", promised="")
-    assert [finding["promised"] for finding in result["findings"]] == [False]
+    _, result = run(tmp_path, capsys, "--workload", "register", "--time-limit", "3", guaranteed="")
+    assert [finding["guaranteed"] for finding in result["findings"]] == [False]
     assert result["truncated"] == ""
 
 
-def test_a_system_that_keeps_its_promise_runs_to_the_end(tmp_path, capsys):
+def test_a_system_that_keeps_its_guarantee_runs_to_the_end(tmp_path, capsys):
     words = ["--on", "sim", "--seed", "3", "--time-limit", "3", "--nemesis", "none", "--json", "--store", str(tmp_path)]
     assert main(["run", "--stop-on-violation", *words]) == 0
     assert json.loads(capsys.readouterr().out)["truncated"] == ""

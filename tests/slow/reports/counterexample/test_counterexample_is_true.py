@@ -34,7 +34,7 @@ WEAK = {
     "reads of followers": ("register", {"read": "follower"}, ("partition",), "leader"),
     "reads of old leaders": ("register", {"read": "leader-local"}, ("partition", "pause"), "leader"),
 }
-"""Configurations that do not promise what is asked of them: workload, options, faults, target."""
+"""Configurations that do not guarantee what is asked of them: workload, options, faults, target."""
 
 
 def weak_plans(seeds: range) -> Iterator[tuple[str, Plan]]:

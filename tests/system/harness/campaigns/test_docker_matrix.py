@@ -1,4 +1,4 @@
-"""The practice store keeps its promises on containers: in a row of its table, and under faults in a night."""
+"""The practice store keeps its guarantees on containers: in a row of its table, and under faults in a night."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ options = { replication = "async" }
 
 def test_a_row_of_the_table_holds_on_containers(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     calm = [cell for cell in list_rows("leader-follower", "docker") if cell.workload == "register" and not cell.faults]
-    row = next(cell.describe() for cell in calm if all(promise.holds for promise in cell.promises.values()))
+    row = next(cell.describe() for cell in calm if all(guarantee.holds for guarantee in cell.guarantees.values()))
     words = ["run", "leader-follower", "--matrix", "--on", "docker", "--only", row, "--time-limit", "3"]
     code = main([*words, "--store", str(tmp_path / "store"), "--json"])
     night = json.loads(capsys.readouterr().out)
@@ -54,7 +54,7 @@ def test_a_row_of_the_table_holds_on_containers(tmp_path: Path, capsys: pytest.C
 
 
 @pytest.mark.torture
-def test_the_store_keeps_its_promises_under_faults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_store_keeps_its_guarantees_under_faults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "night.toml").write_text(NIGHT)
     code = main(["nightly", str(tmp_path / "night.toml"), "--store", str(tmp_path / "store")])
     assert code == 0, capsys.readouterr().out

@@ -79,7 +79,7 @@ def test_with_fsync_a_loss_of_power_everywhere_loses_nothing(run_store: Any) -> 
     assert_faults_are_proven(result)
 
 
-def test_the_store_keeps_its_promises_under_faults_of_all_families(run_store: Any) -> None:
+def test_the_store_keeps_its_guarantees_under_faults_of_all_families(run_store: Any) -> None:
     """As many kinds as fit into half a minute, of all but those that no store with fsync could survive."""
     kinds = ("bandwidth", "clog", "disk-hung", "latency", "packet-corrupt", "port", "stop")
     timing = ("--time-limit", "30", "--interval", "0.2", "--fault-duration", "0.5", "--target", "one", "--seed", "12")
@@ -125,7 +125,7 @@ async def wait_for_new_leader(cluster: Cluster, old: str, within_s: float) -> st
 
 
 async def read_of_a_deposed_leader(jump: bool) -> tuple[Op, Recording, dict[str, float]]:
-    """Cut off one follower until its promise is over, then the leader from all, and jump the other follower's clock.
+    """Cut off one follower until its guarantee is over, then the leader from all, and jump the other follower's clock.
 
     With two of three free to elect, what the old leader serves by its lease is stale; without the jump, nobody is
     elected before the lease is over.

@@ -8,7 +8,7 @@ from splitbrain.harness.campaigns.hunt.rounds import Round, RoundFacts
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.clients.programs import WrongClientError
 from splitbrain.harness.environments.docker import availability
-from splitbrain.harness.runs.promises import find_promised
+from splitbrain.harness.runs.guarantees import find_guaranteed
 from splitbrain.harness.runs.resolve import resolve
 
 
@@ -29,7 +29,7 @@ def draw_plans(fields, rounds):
     return plans
 
 
-def test_the_first_transactions_race_on_fresh_keys_under_the_strongest_promises():
+def test_the_first_transactions_race_on_fresh_keys_under_the_strongest_guarantees():
     plans = [plan for plan in draw_plans({"system": "postgres"}, 8) if plan.workload == "txn"]
     options = plans[0].options
     assert (options["ops-per-key"], options["slow_request_ms"], options["isolation"]) == (6, 20, "serializable")
@@ -47,14 +47,14 @@ def test_some_rounds_begin_with_a_crash_of_all_nodes():
     assert 3 <= openings.count("kill-all#1") < 10
 
 
-def test_redis_promises_durability_only_on_one_node_and_is_killed_as_a_whole_only_there():
-    def promised(nodes, fsync, kind):
+def test_redis_guarantees_durability_only_on_one_node_and_is_killed_as_a_whole_only_there():
+    def guaranteed(nodes, fsync, kind):
         test = resolve({"system": "redis", "nodes": nodes, "nemesis": (), "options": {"fsync": fsync}})
-        return find_promised(test, [kind])
+        return find_guaranteed(test, [kind])
 
-    assert "durability" in promised(1, "always", "power")
-    assert not promised(1, "everysec", "kill")
-    assert not promised(3, "always", "power")
+    assert "durability" in guaranteed(1, "always", "power")
+    assert not guaranteed(1, "everysec", "kill")
+    assert not guaranteed(3, "always", "power")
     plans = draw_plans({"system": "redis"}, 8)
     killed = [plan for plan in plans if any(fault.scenario.startswith("kill-all") for fault in plan.faults)]
     assert {(plan.nodes, plan.options["fsync"]) for plan in killed} == {(1, "always")}

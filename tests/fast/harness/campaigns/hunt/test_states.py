@@ -8,7 +8,7 @@ from splitbrain.harness.campaigns.hunt.balancer import Balancer
 from splitbrain.harness.campaigns.hunt.crash_points import CrashPointCatalog
 from splitbrain.harness.campaigns.hunt.crashes import CrashDraws
 from splitbrain.harness.campaigns.hunt.faults import choose_kinds
-from splitbrain.harness.campaigns.hunt.rounds import BrokenPromise, Draw, RoundFacts
+from splitbrain.harness.campaigns.hunt.rounds import BrokenGuarantee, Draw, RoundFacts
 from splitbrain.harness.campaigns.hunt.states import LAGGED, SENT_SNAPSHOT, ReachedStates, find_states, name_crash
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.faults.schedule.scenarios import LAG_WRITES, draw_scenarios, find_scenario
@@ -104,12 +104,12 @@ def test_a_hunt_puts_off_what_leads_to_a_finding_that_it_has():
             swarm.learn(plan, draw, facts if plan.workload == "watch" else RoundFacts(), is_decided=True)
         return rounds
 
-    gap = BrokenPromise(anomaly="resume-gap", guarantee="", headline="", sentence="")
+    gap = BrokenGuarantee(anomaly="resume-gap", guarantee="", headline="", sentence="")
     assert count_rounds(RoundFacts(broken=(gap,))) < count_rounds(RoundFacts())
 
 
 def test_a_loss_on_a_single_node_is_another_finding_but_an_exit_with_the_same_reason_is_not():
-    loss = BrokenPromise(anomaly="lost-write", guarantee="", headline="", sentence="")
+    loss = BrokenGuarantee(anomaly="lost-write", guarantee="", headline="", sentence="")
     server_exit = replace(loss, anomaly="server-exit", signature="panic")
     assert replace(loss, is_of_single_node=True).identity != loss.identity
     assert replace(server_exit, is_of_single_node=True).identity == server_exit.identity

@@ -90,7 +90,7 @@ def hit_rate(depth, seeds=400, steps=24):
     return matches / seeds
 
 
-def test_pct_finds_a_bug_of_depth_two_as_often_as_promised_and_never_at_depth_one():
+def test_pct_finds_a_bug_of_depth_two_as_often_as_guaranteed_and_never_at_depth_one():
     owners = 4
     steps = 24
     assert hit_rate(depth=1, steps=steps) == 0

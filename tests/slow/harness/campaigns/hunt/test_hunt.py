@@ -19,7 +19,7 @@ from splitbrain.harness.campaigns.hunt import campaign
 from splitbrain.harness.campaigns.hunt.campaign import LAG, Hunt, HuntOptions
 from splitbrain.harness.campaigns.hunt.rounds import (
     PROBLEMS_MAX,
-    BrokenPromise,
+    BrokenGuarantee,
     Problem,
     Round,
     RoundFacts,
@@ -60,7 +60,7 @@ def valid_result(case, _store=None, **facts):
 
 
 def violation_result(anomaly, signature=""):
-    broken = BrokenPromise(
+    broken = BrokenGuarantee(
         anomaly=anomaly,
         guarantee="durability",
         headline=f"<b>{anomaly}</b>",
@@ -157,12 +157,12 @@ def test_what_the_user_has_set_stays_as_it_is():
         assert plan.options["snapshot_entries"] == 7
 
 
-@pytest.mark.parametrize(("promise", "are_drawn"), [("linearizability", True), ("read-your-writes", False)])
-def test_deletes_are_drawn_only_if_the_checkers_can_judge_them(promise, are_drawn):
+@pytest.mark.parametrize(("guarantee", "are_drawn"), [("linearizability", True), ("read-your-writes", False)])
+def test_deletes_are_drawn_only_if_the_checkers_can_judge_them(guarantee, are_drawn):
     def offer(case):
         return valid_result(case, supported=frozenset({"read", "write", "delete"}))
 
-    fields = {**STORE, "workload": "register", "promises": (promise,)}
+    fields = {**STORE, "workload": "register", "guarantees": (guarantee,)}
     cases = draw_rounds(Hunt(fields, HuntOptions(rounds=8)), offer)
     assert any("deletes" in case.plan.options for case in cases) == are_drawn
 
@@ -235,12 +235,12 @@ def test_only_a_server_with_a_data_directory_loses_all_its_nodes():
     assert find_targets("db", ("kill",)) == {"one"}
 
 
-def test_faults_under_which_nothing_is_promised_get_few_rounds():
+def test_faults_under_which_nothing_is_guaranteed_get_few_rounds():
     weak = {**STORE, "workload": "register", "options": {"fsync": "never"}}
     cases = draw_rounds(Hunt(weak, HuntOptions(rounds=30)))
     assert sum("kill" in case.plan.nemesis for case in cases) > 15
     assert 1 <= sum("power" in case.plan.nemesis for case in cases) <= 3
-    with pytest.raises(PlanError, match="promises nothing"):
+    with pytest.raises(PlanError, match="guarantees nothing"):
         Hunt({**weak, "nemesis": ("power",)}, HuntOptions())
 
 
@@ -328,7 +328,7 @@ def test_a_hunt_names_the_limits_that_all_its_valid_rounds_had(tmp_path):
 
 @pytest.mark.parametrize("outcome", ["untested", "violation"])
 def test_one_cluster_that_did_not_recover_is_kept_and_the_hunt_is_not_valid(outcome, tmp_path):
-    """Other problems have used up the room by then. The violation is of something that is not promised."""
+    """Other problems have used up the room by then. The violation is of something that is not guaranteed."""
     results = {
         number: CaseResult(outcome="untested", reason="x" * number, is_worth_keeping=True)
         for number in range(1, PROBLEMS_MAX + 1)
@@ -361,7 +361,7 @@ def test_a_hunt_gives_up_if_no_round_can_start(tmp_path):
 
 
 @pytest.mark.parametrize("outcome", ["untested", "inconclusive", "violation"])
-def test_rounds_that_prove_nothing_or_break_no_promise_are_neither_green_nor_red(outcome, tmp_path, monkeypatch):
+def test_rounds_that_prove_nothing_or_break_no_guarantee_are_neither_green_nor_red(outcome, tmp_path, monkeypatch):
     make_cases_here(monkeypatch, lambda _case, _store: CaseResult(outcome=outcome, facts=RoundFacts()))
     assert main(["hunt", "--runs", "3", "--store", str(tmp_path)]) == 2
 

@@ -41,7 +41,7 @@ def test_every_kind_of_fault_of_the_environment_and_of_the_system_is_drawn(open_
     available = available_faults(swarm.test.build_environment(), swarm.plan.options) - {CRASH_POINTS}
     assert set(swarm.plan.nemesis) >= available
     drawn = {fault.kind for plan, _ in rounds for fault in plan.faults}
-    assert drawn >= {kind for kind in swarm.plan.nemesis if not find_fault(kind).facts.voids_promises}
+    assert drawn >= {kind for kind in swarm.plan.nemesis if not find_fault(kind).facts.voids_guarantees}
 
 
 def test_rounds_have_every_workload_size_and_load_and_can_all_run(open_hunt):
@@ -92,7 +92,7 @@ def test_a_single_node_does_not_wait_for_a_successor(open_hunt):
     assert {fault.until for plan, _ in open_hunt[1] if plan.nodes == 1 for fault in plan.faults} == {""}
 
 
-def test_the_strongest_promises_come_first_and_get_most_rounds_and_the_defaults_get_some():
+def test_the_strongest_guarantees_come_first_and_get_most_rounds_and_the_defaults_get_some():
     swarm = Swarm({"system": "postgres", "workload": "txn", "nodes": 3, "nemesis": ("kill",)})
     plans = [resolve(plan).plan for plan, _ in draw(swarm, 12)]
     isolations = [plan.options["isolation"] for plan in plans]
@@ -103,7 +103,7 @@ def test_the_strongest_promises_come_first_and_get_most_rounds_and_the_defaults_
     assert plans[0].level == ""  # the strongest
 
 
-@pytest.mark.parametrize("fields", [{"options": {"isolation": "read-committed"}}, {"promises": ("serializable",)}])
+@pytest.mark.parametrize("fields", [{"options": {"isolation": "read-committed"}}, {"guarantees": ("serializable",)}])
 def test_a_setting_stays_if_the_user_has_set_it_or_has_said_what_it_must_keep(fields):
     swarm = Swarm({"system": "postgres", "workload": "txn", "nodes": 3, "nemesis": ("kill",), **fields})
     assert {plan.options["isolation"] for plan, _ in draw(swarm, 6)} == {"read-committed"}
@@ -171,10 +171,10 @@ def test_breadth_first_a_light_alternative_comes_before_a_heavy_one_has_had_its_
     assert count_turns_until_all(is_breadth_first=True) <= 36 < count_turns_until_all(is_breadth_first=False)
 
 
-def test_a_system_that_promises_nothing_under_faults_is_hunted_for_crashes():
+def test_a_system_that_guarantees_nothing_under_faults_is_hunted_for_crashes():
     swarm = Swarm({"system": "redis"})
     assert all(round_draw.faults for _, round_draw in draw(swarm, 3))
-    assert "promises nothing" in " ".join(swarm.describe_blind_spots())
+    assert "guarantees nothing" in " ".join(swarm.describe_blind_spots())
 
 
 @pytest.mark.parametrize(

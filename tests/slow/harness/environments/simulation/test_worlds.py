@@ -34,7 +34,7 @@ def run_command(tmp_path, capsys):
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_the_store_keeps_its_promises_in_a_hard_world(seed, run_command):
+def test_the_store_keeps_its_guarantees_in_a_hard_world(seed, run_command):
     rare = (
         "--time-limit",
         "12",
@@ -58,7 +58,7 @@ def test_a_seed_injects_the_same_faults_whatever_the_scheduler(run_command):
 
 
 @many(least=2, each=3)
-def test_the_store_keeps_its_promises_in_hard_worlds_for_many_seeds(run_command, seeds):
+def test_the_store_keeps_its_guarantees_in_hard_worlds_for_many_seeds(run_command, seeds):
     for seed in seeds:
         for scheduler in ("fifo", "random", "pct"):
             words = ("--world", HARD.replace("scheduler=random", f"scheduler={scheduler}"), *FAULTS)
@@ -67,7 +67,7 @@ def test_the_store_keeps_its_promises_in_hard_worlds_for_many_seeds(run_command,
             assert code in (0, 2)
 
 
-def test_beyond_the_contract_promises_break(run_command):
+def test_beyond_the_contract_guarantees_break(run_command):
     """Disks that lie about syncs lose acknowledged writes when the power fails."""
     words = ("--world", "lying_syncs=1", "--nemesis", "power", "--target", "all")
     results = [run_command(*words, "--seed", str(seed))[1] for seed in range(1, 5)]

@@ -1,7 +1,7 @@
 """Of every fault that `doctor` lists a short run of its own on containers: made, proven, healed, proven, and survived.
 
-The store writes to a majority and syncs always, so it keeps its promises under each of them. Damage by `corrupt` falls
-on one node of three; an fsync that lies loses nothing while the power stays on.
+The store writes to a majority and syncs always, so it keeps its guarantees under each of them. Damage by `corrupt`
+falls on one node of three; an fsync that lies loses nothing while the power stays on.
 
 A run mostly waits, so the runs ahead in the list are under way while one is looked at.
 """
@@ -90,7 +90,7 @@ def missing() -> dict[str, str]:
 
 @pytest.mark.parametrize("kind", gate_or_torture(general_faults(), IN_GATE))
 @pytest.mark.real_time
-def test_a_run_under_one_fault_proves_it_and_keeps_every_promise(
+def test_a_run_under_one_fault_proves_it_and_keeps_every_guarantee(
     kind: str, runs: Runs, missing: dict[str, str]
 ) -> None:
     store, done = runs.of(kind)

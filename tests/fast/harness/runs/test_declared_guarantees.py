@@ -1,4 +1,4 @@
-"""A weak setting excuses only what it explains, and a run is judged by what is promised."""
+"""A weak setting excuses only what it explains, and a run is judged by what is guaranteed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from splitbrain.base.errors import PlanError
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.judging.installed_kinds import list_installed_kinds
 from splitbrain.harness.publishing import counterexamples
-from splitbrain.harness.runs.promises import find_promised, find_untested_promises, may_kill_all, promises_of
+from splitbrain.harness.runs.guarantees import find_guaranteed, find_untested_guarantees, guarantees_of, may_kill_all
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test
@@ -27,7 +27,7 @@ def parse(arguments: str) -> Test:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "anomaly", "broken", "promised"),
+    ("arguments", "anomaly", "broken", "guaranteed"),
     [
         ("--read follower", "stale-read", "linearizability", False),
         ("--read follower", "lost-update", "linearizability", True),
@@ -54,17 +54,17 @@ def parse(arguments: str) -> Test:
     ],
 )
 def test_a_setting_excuses_only_the_anomalies_that_it_explains(
-    arguments: str, anomaly: str, broken: str, promised: bool | None
+    arguments: str, anomaly: str, broken: str, guaranteed: bool | None
 ) -> None:
     test = parse(arguments)
-    promises = promises_of(test.plan, test.system)
+    guarantees = guarantees_of(test.plan, test.system)
     [kind] = [kind for kind in list_installed_kinds() if kind.name == anomaly]
-    explanation = promises.explain_anomaly(["partition"], kind, broken.split()) if promises else None
-    assert (explanation.promised if explanation else None) is promised
+    explanation = guarantees.explain_anomaly(["partition"], kind, broken.split()) if guarantees else None
+    assert (explanation.guaranteed if explanation else None) is guaranteed
 
 
 @pytest.mark.parametrize(
-    ("promises", "changes", "promised"),
+    ("guarantees", "changes", "guaranteed"),
     [
         ("linearizability", {}, False),
         ("linearizability", {"nodes": 3}, True),
@@ -73,16 +73,16 @@ def test_a_setting_excuses_only_the_anomalies_that_it_explains(
     ],
 )
 def test_without_durability_a_kill_may_lose_the_only_copy(
-    promises: str, changes: dict[str, Any], promised: bool
+    guarantees: str, changes: dict[str, Any], guaranteed: bool
 ) -> None:
-    test = parse(f"{OWN} -w append --check {promises}")
+    test = parse(f"{OWN} -w append --check {guarantees}")
     plan = msgspec.structs.replace(test.plan, on="local", **changes)
-    declared = promises_of(plan, test.system)
+    declared = guarantees_of(plan, test.system)
     assert declared is not None
     [kind] = [kind for kind in list_installed_kinds() if kind.name == "lost-element"]
     explanation = declared.explain_anomaly(["kill"], kind, ["append-only"])
     assert explanation is not None
-    assert explanation.promised is promised
+    assert explanation.guaranteed is guaranteed
 
 
 @pytest.mark.parametrize(
@@ -96,7 +96,7 @@ def test_without_durability_a_kill_may_lose_the_only_copy(
         (f"{OWN} --check snapshot-isolation", "snapshot-isolation"),
     ],
 )
-def test_transactions_are_judged_by_the_level_that_is_asked_for_or_else_promised(arguments: str, level: str) -> None:
+def test_transactions_are_judged_by_the_level_that_is_asked_for_or_else_guaranteed(arguments: str, level: str) -> None:
     test = parse(arguments)
     assert test.workload.header(test.plan).level == level
     repeated = plan_arguments.parse(shlex.split(repeat_command(test.plan))[2:])[1]  # without "splitbrain run"
@@ -104,7 +104,7 @@ def test_transactions_are_judged_by_the_level_that_is_asked_for_or_else_promised
 
 
 @pytest.mark.parametrize(
-    ("arguments", "promised"),
+    ("arguments", "guaranteed"),
     [
         ("", "linearizability durability"),
         ("--read follower", "durability"),
@@ -118,12 +118,12 @@ def test_transactions_are_judged_by_the_level_that_is_asked_for_or_else_promised
         (f"{OWN} -w register --check monotonic-reads,durability", "monotonic-reads durability"),
     ],
 )
-def test_a_plan_says_which_of_its_guarantees_are_promised(arguments: str, promised: str) -> None:
-    assert find_promised(parse(arguments)) == set(promised.split())
+def test_a_plan_says_which_of_its_guarantees_are_guaranteed(arguments: str, guaranteed: str) -> None:
+    assert find_guaranteed(parse(arguments)) == set(guaranteed.split())
 
 
 @pytest.mark.parametrize(
-    ("server", "promises", "expected"),
+    ("server", "guarantees", "expected"),
     [
         ("serve", (), False),
         ("serve {data}", (), True),
@@ -133,10 +133,10 @@ def test_a_plan_says_which_of_its_guarantees_are_promised(arguments: str, promis
     ],
 )
 def test_all_nodes_are_killed_only_where_data_must_survive(
-    server: str, promises: tuple[str, ...], expected: bool
+    server: str, guarantees: tuple[str, ...], expected: bool
 ) -> None:
     test = parse(OWN)
-    plan = msgspec.structs.replace(test.plan, promises=promises, options={"server": server})
+    plan = msgspec.structs.replace(test.plan, guarantees=guarantees, options={"server": server})
     assert may_kill_all(Test(plan, test.system, test.workload, test.environment, ())) is expected
 
 
@@ -149,7 +149,7 @@ def test_all_nodes_are_killed_only_where_data_must_survive(
         ("-w counter --check monotonic-reads", "tests none of"),
     ],
 )
-def test_promises_that_cannot_be_tested_are_refused(arguments: str, message: str) -> None:
+def test_guarantees_that_cannot_be_tested_are_refused(arguments: str, message: str) -> None:
     with pytest.raises(PlanError, match=message):
         parse(arguments)
 
@@ -167,11 +167,11 @@ def test_a_stale_read_does_not_hide_a_bad_update_of_the_same_key(
     run = create_run(tmp_path, test.plan)
     run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
     _, result = read_and_judge(test, run.path)
-    assert any(finding.promised for finding in result.findings) is is_bug
-    assert ("does not promise" in result.headline) is not is_bug
+    assert any(finding.guaranteed for finding in result.findings) is is_bug
+    assert ("does not guarantee" in result.headline) is not is_bug
     why = counterexamples.build_run_counterexample(run, result).why
     assert why is not None
-    assert why.promised is is_bug
+    assert why.guaranteed is is_bug
 
 
 @pytest.mark.parametrize(
@@ -191,7 +191,7 @@ def test_a_stale_mismatch_is_a_stale_read_if_the_client_compares_by_reading(
     run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
     _, result = read_and_judge(test, run.path)
     assert result.outcome == "violation"
-    assert any(finding.promised for finding in result.findings) is is_bug
+    assert any(finding.guaranteed for finding in result.findings) is is_bug
 
 
 @pytest.mark.parametrize(
@@ -209,17 +209,17 @@ def test_a_stale_mismatch_is_a_stale_read_if_the_client_compares_by_reading(
         ("--check serializable --check read-committed", {"serializable": "txn"}),
     ],
 )
-def test_a_promise_that_a_run_cannot_test_is_named_with_the_way_to_test_it(
+def test_a_guarantee_that_a_run_cannot_test_is_named_with_the_way_to_test_it(
     arguments: str, untested: dict[str, str]
 ) -> None:
-    ways = find_untested_promises(parse(f"{OWN} {arguments}"))
+    ways = find_untested_guarantees(parse(f"{OWN} {arguments}"))
     assert ways == {name: f"-w {workload} --check {name}" for name, workload in untested.items()}
     for way in ways.values():
-        assert not find_untested_promises(parse(f"{OWN} {way}"))
+        assert not find_untested_guarantees(parse(f"{OWN} {way}"))
 
 
 @pytest.mark.parametrize(("finals", "answer"), [([None, []], "invalid"), ([[], [1]], "valid"), ([], "unknown")])
-def test_a_committed_append_must_be_in_a_final_read_if_durability_is_promised(
+def test_a_committed_append_must_be_in_a_final_read_if_durability_is_guaranteed(
     tmp_path: Path, finals: list[Any], answer: str
 ) -> None:
     test = parse(f"{OWN} --check read-committed,durability")
@@ -236,17 +236,17 @@ def test_a_committed_append_must_be_in_a_final_read_if_durability_is_promised(
     _, result = read_and_judge(test, run.path)
     assert [verdict.answer for verdict in result.verdicts[:2]] == ["valid", answer]
     expected = {"lost-commit": True} if answer == "invalid" else {}
-    assert {finding.kind.name: finding.promised for finding in result.findings} == expected
+    assert {finding.kind.name: finding.guaranteed for finding in result.findings} == expected
 
 
-@pytest.mark.parametrize("promise", ["linearizability", "monotonic-reads", "snapshot-isolation", "eventual"])
-def test_only_durability_promises_anything_under_a_power_failure(promise: str) -> None:
-    test = parse(f"{OWN} --check {promise}")
-    assert find_promised(test, ["kill", "clock-skew"])
-    assert not find_promised(test, ["kill", "power"])
-    assert find_promised(parse(f"{OWN} --check {promise},durability"), ["power"])
+@pytest.mark.parametrize("guarantee", ["linearizability", "monotonic-reads", "snapshot-isolation", "eventual"])
+def test_only_durability_guarantees_anything_under_a_power_failure(guarantee: str) -> None:
+    test = parse(f"{OWN} --check {guarantee}")
+    assert find_guaranteed(test, ["kill", "clock-skew"])
+    assert not find_guaranteed(test, ["kill", "power"])
+    assert find_guaranteed(parse(f"{OWN} --check {guarantee},durability"), ["power"])
 
 
-def test_a_declared_promise_holds_under_a_fault_that_no_table_mentions() -> None:
+def test_a_declared_guarantee_holds_under_a_fault_that_no_table_mentions() -> None:
     test = parse(f"{OWN} --check linearizability")
-    assert promises_of(test.plan, test.system).explain_guarantee({"clock-skew"}, "linearizability").promised
+    assert guarantees_of(test.plan, test.system).explain_guarantee({"clock-skew"}, "linearizability").guaranteed

@@ -1,12 +1,12 @@
-"""What a system promises, as a table: every guarantee holds, apart from the breaks that are listed.
+"""What a system guarantees, as a table: every guarantee holds, apart from the breaks that are listed.
 
-    PromiseTable(
+    GuaranteeTable(
         {"read": ("linearizable", "serializable")},
         stale_reads(read=["serializable"]),
     )
 
-`splitbrain run etcd --matrix` runs the table and compares. When a run breaks what its options do not promise, the
-report says so, and names the option that does promise it.
+`splitbrain run etcd --matrix` runs the table and compares. When a run breaks what its options do not guarantee, the
+report says so, and names the option that does guarantee it.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ Faults = frozenset[str]
 """The fault types that may occur; empty for a run without faults."""
 
 
-class Promise(msgspec.Struct, frozen=True):
+class GuaranteeStatus(msgspec.Struct, frozen=True):
     """Whether a guarantee holds, and why or why not, in one sentence. If it holds, a single violation is a bug."""
 
     holds: bool
@@ -40,7 +40,7 @@ class Promise(msgspec.Struct, frozen=True):
 
 
 class Break:
-    """A condition under which a system does not promise some guarantees.
+    """A condition under which a system does not guarantee some guarantees.
 
     Args:
         guarantees: Their names, separated by spaces.
@@ -93,16 +93,16 @@ def stale_reads(**options: Collection[Setting]) -> Break:
     return Break(guarantees, reason, faults="", anomalies="", needs_replicas=False, **options)
 
 
-class PromiseTable:
-    """Says which guarantees a system promises, with which settings and under which faults.
+class GuaranteeTable:
+    """Says which guarantees a system guarantees, with which settings and under which faults.
 
     Args:
         dimensions: The options that matter, each with its values, safest first.
-        breaks: What is not promised.
+        breaks: What is not guaranteed.
         faults: Fault types to run, alone and together ("partition+kill"), beside the usual ones and those
             that a break names.
         workloads: The workloads that test the guarantees.
-        guarantees: What the system promises. Each is named after the checker that judges it.
+        guarantees: What the system guarantees. Each is named after the checker that judges it.
         durability: The one of these that rules out the loss of acknowledged writes.
         isolation: The level that its transactions keep, or the level for each value of the dimension `isolation`.
         possible: Says whether the system accepts a configuration. By default, it accepts all.
@@ -135,9 +135,9 @@ class PromiseTable:
         for value in dimensions.get("isolation", ("",)):
             level = isolation if isinstance(isolation, str) else isolation.get(str(value), "")
             if level_of(level) is None:
-                raise PlanError(f"`isolation` of a PromiseTable must give known levels, not {level!r} for {value!r}.")
+                raise PlanError(f"`isolation` of a GuaranteeTable must give known levels, not {level!r} for {value!r}.")
 
-    def narrow(self, choices: Mapping[str, Collection[Setting]], kinds: Collection[str]) -> PromiseTable:
+    def narrow(self, choices: Mapping[str, Collection[Setting]], kinds: Collection[str]) -> GuaranteeTable:
         """Return the table without the values of options and the faults that aren't available.
 
         Args:
@@ -153,7 +153,7 @@ class PromiseTable:
         narrowed.faults = tuple(faults for faults in self.faults if faults.issubset(kinds))
         return narrowed
 
-    def for_one_node(self) -> PromiseTable:
+    def for_one_node(self) -> GuaranteeTable:
         """Return the table without the breaks that need replicas."""
         alone = copy(self)
         alone.breaks = tuple(exception for exception in self.breaks if not exception.needs_replicas)
@@ -165,10 +165,10 @@ class PromiseTable:
             return self._isolation
         return self._isolation[str(configuration["isolation"])]
 
-    def promise(
+    def status(
         self, configuration: Configuration, faults: Faults, guarantee: str, kind: AnomalyKind | None = None
-    ) -> Promise:
-        """Say whether a guarantee is promised. It is, unless a break applies; the first such break gives the reason.
+    ) -> GuaranteeStatus:
+        """Say whether a guarantee is guaranteed. It is, unless a break applies; the first such break gives the reason.
 
         Args:
             guarantee: One of `guarantees`. If "transactions" is among them, it may also be an isolation level.
@@ -180,16 +180,16 @@ class PromiseTable:
             kept = level_of(self.level(configuration))
             assert kept is not None, "checked when the table was made"
             if not _forbids(kept, broken, kind):
-                return Promise(holds=False, reason=f"transactions keep only the level {kept.name}")
+                return GuaranteeStatus(holds=False, reason=f"transactions keep only the level {kept.name}")
             guarantee = "transactions"
         for exception in self.breaks:
             if exception.applies(configuration, faults, guarantee) and (kind is None or exception.explains(kind)):
-                return Promise(holds=False, reason=exception.reason)
-        return Promise(holds=True, reason="no setting gives it up under these faults")
+                return GuaranteeStatus(holds=False, reason=exception.reason)
+        return GuaranteeStatus(holds=True, reason="no setting gives it up under these faults")
 
     def survives_kills(self, configuration: Configuration) -> bool:
-        """Whether durability is promised in this configuration if servers are killed."""
-        return self.promise(configuration, frozenset({"kill"}), self.durability).holds
+        """Whether durability is guaranteed in this configuration if servers are killed."""
+        return self.status(configuration, frozenset({"kill"}), self.durability).holds
 
 
 def _parse_faults(combination: str) -> Faults:

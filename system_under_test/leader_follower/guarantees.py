@@ -1,12 +1,12 @@
-"""Which guarantees the store promises, for each configuration and each set of faults.
+"""Which guarantees the store guarantees, for each configuration and each set of faults.
 
 A guarantee can break for only a few reasons, which `BREAKS` lists. The first one that applies explains why
 it may break. If none applies, the guarantee holds, and a single run that breaks it shows a bug.
 
     >>> weak = {"replication": "async", "election": "raft", "lease": "off", "read": "leader", "fsync": "always"}
-    >>> PROMISES.promise(weak | {"fencing": True}, frozenset({"partition"}), "durability").holds
+    >>> GUARANTEES.status(weak | {"fencing": True}, frozenset({"partition"}), "durability").holds
     False
-    >>> PROMISES.promise(weak | {"fencing": True}, frozenset(), "durability").holds
+    >>> GUARANTEES.status(weak | {"fencing": True}, frozenset(), "durability").holds
     True
 
 "May break" means that nothing in the design prevents it, not that it is likely.
@@ -22,9 +22,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from splitbrain.guarantees.table import Break, GuaranteeTable
+from splitbrain.guarantees.table import Configuration as Options
 from splitbrain.plan import Setting
-from splitbrain.promises.table import Break, PromiseTable
-from splitbrain.promises.table import Configuration as Options
 
 from .configuration import Configuration
 
@@ -45,9 +45,9 @@ COMBINED_FAULTS: Final = (
     "partition+kill+pause+power",
     "partition+kill+pause+power+clock-skew",
 )
-GUARANTEES: Final = ("linearizability", "durability", "read-your-writes", "monotonic-reads")
+GUARANTEE_NAMES: Final = ("linearizability", "durability", "read-your-writes", "monotonic-reads")
 
-BROKEN_BY_LOST_WRITES: Final = " ".join(GUARANTEES)
+BROKEN_BY_LOST_WRITES: Final = " ".join(GUARANTEE_NAMES)
 BROKEN_BY_STALE_READS: Final = "linearizability read-your-writes monotonic-reads"
 FAILOVER_FAULTS: Final = "partition kill power pause"
 """The faults that can silence a leader, so that another is elected and two nodes act as leader."""
@@ -125,4 +125,6 @@ def is_possible(options: Options) -> bool:
     return True
 
 
-PROMISES: Final = PromiseTable(DIMENSIONS, *BREAKS, faults=COMBINED_FAULTS, guarantees=GUARANTEES, possible=is_possible)
+GUARANTEES: Final = GuaranteeTable(
+    DIMENSIONS, *BREAKS, faults=COMBINED_FAULTS, guarantees=GUARANTEE_NAMES, possible=is_possible
+)

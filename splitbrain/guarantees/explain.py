@@ -1,10 +1,10 @@
-"""Says whether an anomaly is a bug: either the settings of the run allow it, or the system promises otherwise.
+"""Says whether an anomaly is a bug: either the settings of the run allow it, or the system guarantees otherwise.
 
-    promises = RunPromises("etcd", SYSTEM.promises, settings={"read": "serializable"})
-    promises.explain_guarantee({"partition"}, "linearizability").remedy     # "--read linearizable"
+    guarantees = RunGuarantees("etcd", SYSTEM.guarantees, settings={"read": "serializable"})
+    guarantees.explain_guarantee({"partition"}, "linearizability").remedy     # "--read linearizable"
 
 There is no explanation if the system says nothing about the guarantee. There is none either if the run had a kind of
-fault that the table does not mention, and the promise depends on the faults.
+fault that the table does not mention, and the guarantee depends on the faults.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from splitbrain.guarantees.table import Configuration, Faults, GuaranteeStatus, GuaranteeTable
 from splitbrain.plan import Setting
 from splitbrain.plan.flags import format_flag, format_setting
-from splitbrain.promises.table import Configuration, Faults, Promise, PromiseTable
 from splitbrain.verdicts.fault_facts import FaultFacts, find_facts
 from splitbrain.verdicts.guarantees import (
     TRANSACTIONS,
@@ -34,24 +34,24 @@ PLAIN_FAULTS: Final = frozenset({"partition", "kill", "pause", "power"})
 
 
 class Explanation(NamedTuple):
-    """Whether something is promised in a run, and why. The attributes are those of a `Finding`."""
+    """Whether something is guaranteed in a run, and why. The attributes are those of a `Finding`."""
 
-    promised: bool
+    guaranteed: bool
     reason: str
     option: str = ""
     remedy: str = ""
 
 
 @dataclass(frozen=True)
-class RunPromises:
-    """What a system promises with the settings of one run.
+class RunGuarantees:
+    """What a system guarantees with the settings of one run.
 
-    A missed own write breaks read-your-writes, and with it sequential consistency. So where the table does not promise
-    the first, the second is not promised either.
+    A missed own write breaks read-your-writes, and with it sequential consistency. So where the table does not status
+    the first, the second is not guaranteed either.
 
     Attributes:
         system: The name of the system.
-        table: What it promises with which settings.
+        table: What it guarantees with which settings.
         settings: The value of each of its options, by the system's own names.
         judged: The guarantees by which the run's workload is judged. Others do not count against a stronger one: a
             session that stays with the primary reads its own writes, whatever standbys answer.
@@ -59,7 +59,7 @@ class RunPromises:
     """
 
     system: str
-    table: PromiseTable
+    table: GuaranteeTable
     settings: Mapping[str, Setting]
     judged: Collection[str] = ()
     covers_all_faults: bool = False
@@ -87,7 +87,7 @@ class RunPromises:
         return frozenset(names)
 
     def explain_anomaly(self, faults: Collection[str], kind: AnomalyKind, broken: Sequence[str]) -> Explanation | None:
-        """Say whether the system promises that an anomaly of this kind does not happen; None if it does not say.
+        """Say whether the system guarantees that an anomaly of this kind does not happen; None if it does not say.
 
         Args:
             faults: The kinds of the run's faults.
@@ -101,14 +101,14 @@ class RunPromises:
         if guarantee == TRANSACTIONS:
             guarantee = name_isolation_level(broken)
         explanation = self.explain_guarantee(faults, guarantee, kind)
-        if explanation is not None and explanation.promised and is_only_presumed(guarantee, broken):
+        if explanation is not None and explanation.guaranteed and is_only_presumed(guarantee, broken):
             return None
         return explanation
 
     def explain_guarantee(
         self, faults: Collection[str], guarantee: str, kind: AnomalyKind | None = None
     ) -> Explanation | None:
-        """Say whether the system promises a guarantee, and why; None if it does not say.
+        """Say whether the system guarantees a guarantee, and why; None if it does not say.
 
         Args:
             faults: The kinds of the run's faults.
@@ -118,33 +118,33 @@ class RunPromises:
             return None
         mentioned_faults = self._mentioned_faults
         relevant_faults = mentioned_faults & frozenset(faults)
-        promise = self._look_up(self._configuration, relevant_faults, guarantee, kind)
-        if promise.holds and set(faults) - mentioned_faults and not self.covers_all_faults:
-            # The run had a fault that the table does not mention. Trust only a promise that holds under all faults.
-            promise = self._look_up(self._configuration, mentioned_faults, guarantee, kind)
-            if not promise.holds:
+        status = self._look_up(self._configuration, relevant_faults, guarantee, kind)
+        if status.holds and set(faults) - mentioned_faults and not self.covers_all_faults:
+            # The run had a fault that the table does not mention. Trust only a guarantee that holds under all faults.
+            status = self._look_up(self._configuration, mentioned_faults, guarantee, kind)
+            if not status.holds:
                 return None
-        if promise.holds:
-            return Explanation(promised=True, reason=promise.reason)
+        if status.holds:
+            return Explanation(guaranteed=True, reason=status.reason)
         option, remedy = self._find_remedy(relevant_faults, guarantee, kind)
-        return Explanation(promised=False, reason=promise.reason, option=option, remedy=remedy)
+        return Explanation(guaranteed=False, reason=status.reason, option=option, remedy=remedy)
 
-    def describe_unpromised(self, faults: Faults, guarantee: str) -> str:
-        """Say in a sentence that a guarantee is not promised, and which option would promise it.
+    def describe_unguaranteed(self, faults: Faults, guarantee: str) -> str:
+        """Say in a sentence that a guarantee is not guaranteed, and which option would guarantee it.
 
-        For example: "postgres with --replication async does not promise read-your-writes; --replication remote-apply
-        does." Returns "" if the guarantee is promised, or if the system says nothing about it.
+        For example: "postgres with --replication async does not guarantee read-your-writes; --replication remote-apply
+        does." Returns "" if the guarantee is guaranteed, or if the system says nothing about it.
         """
         is_level = TRANSACTIONS in self.guarantees and level_of(guarantee) is not None
         if guarantee not in self.guarantees and not is_level:
             return ""
-        promise = self._look_up(self._configuration, faults, guarantee, None)
-        if promise.holds:
+        status = self._look_up(self._configuration, faults, guarantee, None)
+        if status.holds:
             return ""
         option, remedy = self._find_remedy(faults, guarantee, None)
         if remedy:
-            return f"{self.system} with {option} does not promise {guarantee}; {remedy} does."
-        return f"{self.system} does not promise {guarantee} here: {promise.reason}."
+            return f"{self.system} with {option} does not guarantee {guarantee}; {remedy} does."
+        return f"{self.system} does not guarantee {guarantee} here: {status.reason}."
 
     @property
     def _mentioned_faults(self) -> Faults:
@@ -156,24 +156,24 @@ class RunPromises:
 
     def _look_up(
         self, configuration: Configuration, faults: Faults, guarantee: str, kind: AnomalyKind | None
-    ) -> Promise:
+    ) -> GuaranteeStatus:
         """Return what the table says of the guarantee, or of one that implies it. A weaker one that fails wins."""
         declared = self.table.guarantees
         source = guarantee
         if guarantee not in declared:
             source = next((name for name in declared if guarantee in list_implied(name)), guarantee)
-        promise = self.table.promise(configuration, faults, source, kind)
-        if not promise.holds:
-            return promise
+        status = self.table.status(configuration, faults, source, kind)
+        if not status.holds:
+            return status
         for weaker in list_implied(guarantee):
             if weaker != source and weaker in declared and weaker in self.judged:
-                weaker_promise = self.table.promise(configuration, faults, weaker, kind)
-                if not weaker_promise.holds:
-                    return weaker_promise
-        return promise
+                weaker_status = self.table.status(configuration, faults, weaker, kind)
+                if not weaker_status.holds:
+                    return weaker_status
+        return status
 
     def _find_remedy(self, faults: Faults, guarantee: str, kind: AnomalyKind | None) -> tuple[str, str]:
-        """Find one option whose change would promise the guarantee, trying the safest values first.
+        """Find one option whose change would guarantee the guarantee, trying the safest values first.
 
         Returns:
             The option as it is and as it should be, such as "--replication async" and "--replication quorum". Both are
@@ -189,17 +189,17 @@ class RunPromises:
     def _explain_missing(self, faults: Collection[str], kind: AnomalyKind, broken: Sequence[str]) -> Explanation | None:
         """Explain a last read that lacks something.
 
-        If durability is promised but stale reads are allowed, there is no explanation: the read may show a loss, which
-        is a bug, or may just be stale.
+        If durability is guaranteed but stale reads are allowed, there is no explanation: the read may show a loss,
+        which is a bug, or may just be stale.
         """
         durability = self.explain_guarantee(faults, "durability")
-        if durability is None or not durability.promised:
+        if durability is None or not durability.guaranteed:
             return durability
         guarantee = find_covering(broken, self.guarantees)
         if guarantee is None:
             return None
         freshness = self.explain_guarantee(faults, guarantee, replace(kind, cause="stale read"))
-        if freshness is None or not freshness.promised:
+        if freshness is None or not freshness.guaranteed:
             return None
         return durability
 

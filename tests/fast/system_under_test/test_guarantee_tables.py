@@ -1,13 +1,13 @@
-"""What products promise: everything, apart from the breaks that they list."""
+"""What products guarantee: everything, apart from the breaks that they list."""
 
 from __future__ import annotations
 
 import pytest
 
 from splitbrain.base import registry
+from splitbrain.guarantees.explain import RunGuarantees
 from splitbrain.harness.judging.installed_kinds import list_installed_kinds
-from splitbrain.harness.products import Break, PromiseTable, stale_reads
-from splitbrain.promises.explain import RunPromises
+from splitbrain.harness.products import Break, GuaranteeTable, stale_reads
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 
@@ -16,7 +16,7 @@ PARTITION = frozenset({"partition"})
 
 
 def test_a_break_needs_its_options_its_faults_and_its_guarantee() -> None:
-    table = PromiseTable(
+    table = GuaranteeTable(
         {"read": ("safe", "fast"), "sync": (True, False)},
         stale_reads(read=["fast"]),
         Break("durability", "nothing is on disk", "power kill", sync=[False], read=["safe"]),
@@ -25,11 +25,11 @@ def test_a_break_needs_its_options_its_faults_and_its_guarantee() -> None:
     fast = {"read": "fast", "sync": False}
     unsynced = {"read": "safe", "sync": False}
     killed = frozenset({"kill"})
-    assert table.promise(safe, killed, "linearizability").holds
-    assert not table.promise(fast, NO_FAULTS, "linearizability").holds
-    assert table.promise(fast, killed, "durability").holds
-    assert table.promise(unsynced, PARTITION, "durability").holds
-    assert table.promise(unsynced, killed, "durability").reason == "nothing is on disk"
+    assert table.status(safe, killed, "linearizability").holds
+    assert not table.status(fast, NO_FAULTS, "linearizability").holds
+    assert table.status(fast, killed, "durability").holds
+    assert table.status(unsynced, PARTITION, "durability").holds
+    assert table.status(unsynced, killed, "durability").reason == "nothing is on disk"
 
 
 @pytest.mark.parametrize(
@@ -48,15 +48,15 @@ def test_a_break_needs_its_options_its_faults_and_its_guarantee() -> None:
         ({"isolation": "serializable"}, PARTITION, "transactions", True),
     ],
 )
-def test_postgres_promises_by_default_what_its_documentation_says(changed, faults, guarantee, holds) -> None:
+def test_postgres_guarantees_by_default_what_its_documentation_says(changed, faults, guarantee, holds) -> None:
     defaults = {option.name: option.default for option in POSTGRES.options}
-    assert POSTGRES.promises.promise({**defaults, **changed}, faults, guarantee).holds is holds
+    assert POSTGRES.guarantees.status({**defaults, **changed}, faults, guarantee).holds is holds
 
 
 @pytest.mark.parametrize("product", [ETCD, POSTGRES])
 def test_the_dimensions_are_options_with_the_same_values(product) -> None:
     choices = {option.name: set(option.choices) for option in product.options if option.choices}
-    assert {name: set(values) for name, values in product.promises.dimensions.items()} == choices
+    assert {name: set(values) for name, values in product.guarantees.dimensions.items()} == choices
 
 
 @pytest.mark.parametrize(
@@ -66,22 +66,22 @@ def test_the_dimensions_are_options_with_the_same_values(product) -> None:
             {"read": "replica"},
             NO_FAULTS,
             "read-your-writes",
-            "postgres with --replication async does not promise read-your-writes; --replication remote-apply does.",
+            "postgres with --replication async does not guarantee read-your-writes; --replication remote-apply does.",
         ),
         (
             {"replication": "quorum"},
             frozenset({"postgres-failover"}),
             "linearizability",
-            "postgres does not promise linearizability here: the old primary answers until it is stopped.",
+            "postgres does not guarantee linearizability here: the old primary answers until it is stopped.",
         ),
         ({"read": "primary"}, NO_FAULTS, "read-your-writes", ""),
         ({}, NO_FAULTS, "unique-ids", ""),
     ],
 )
-def test_a_missing_promise_names_the_option_that_provides_it(changed, faults, guarantee, expected) -> None:
+def test_a_missing_guarantee_names_the_option_that_provides_it(changed, faults, guarantee, expected) -> None:
     defaults = {option.name: option.default for option in POSTGRES.options}
-    promises = RunPromises("postgres", POSTGRES.promises, {**defaults, **changed})
-    assert promises.describe_unpromised(faults, guarantee) == expected
+    guarantees = RunGuarantees("postgres", POSTGRES.guarantees, {**defaults, **changed})
+    assert guarantees.describe_unguaranteed(faults, guarantee) == expected
 
 
 def test_the_tables_name_only_anomalies_that_exist() -> None:
@@ -89,9 +89,9 @@ def test_the_tables_name_only_anomalies_that_exist() -> None:
     known = {kind.name for kind in list_installed_kinds()}
     named: set[str] = set()
     for name in registry.names("systems"):
-        promises = registry.load("systems", name).promises
-        if isinstance(promises, PromiseTable):
-            for exception in promises.breaks:
+        guarantees = registry.load("systems", name).guarantees
+        if isinstance(guarantees, GuaranteeTable):
+            for exception in guarantees.breaks:
                 named.update(exception.anomalies)
     assert "precommitted-read" in named
     assert named - known == set()

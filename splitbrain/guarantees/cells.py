@@ -4,12 +4,12 @@ There are thousands of combinations, but most bugs need at most two particular c
 2004). So it is enough to cover:
 
 - every possible pair of values of two dimensions;
-- each such pair again in a row where all promises hold, if there is one, since an expected violation can hide a bug;
+- each such pair again in a row where all guarantees hold, if there is one, since an expected violation can hide a bug;
 - every reason for which the system gives a guarantee up.
 
-Rows are chosen greedily, with ties going to the first, so the same promises always give the same table.
+Rows are chosen greedily, with ties going to the first, so the same guarantees always give the same table.
 
-    choose_cells(promises, {"register": ("linearizability", "durability")})
+    choose_cells(table, {"register": ("linearizability", "durability")})
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.guarantees.table import GuaranteeStatus, GuaranteeTable
 from splitbrain.plan import Setting
 from splitbrain.plan.flags import format_setting
-from splitbrain.promises.table import Promise, PromiseTable
 
 
 class Cell(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,13 +32,13 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
         workload: The name of the workload.
         configuration: The value of every dimension.
         faults: The fault types, sorted.
-        promises: What the system promises for each guarantee that the workload checks.
+        guarantees: What the system guarantees for each guarantee that the workload checks.
     """
 
     workload: str
     configuration: dict[str, Setting]
     faults: tuple[str, ...] = ()
-    promises: dict[str, Promise] = {}
+    guarantees: dict[str, GuaranteeStatus] = {}
 
     def describe(self) -> str:
         """Describe the row in one line: "replication=async read=leader | kill+partition | register"."""
@@ -47,9 +47,9 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
         return " | ".join(part for part in (settings, faults, self.workload) if part)
 
 
-def choose_cells(promises: PromiseTable, judged: Mapping[str, Sequence[str]]) -> list[Cell]:
+def choose_cells(table: GuaranteeTable, judged: Mapping[str, Sequence[str]]) -> list[Cell]:
     """Choose rows that cover every pair and reason. `judged` lists the guarantees that each workload checks."""
-    cells = list(_list_all_cells(promises, judged))
+    cells = list(_list_all_cells(table, judged))
     # This is greedy set cover. Each pair or reason is one bit, and a cell's mask has the bits that it covers.
     bit_numbers: dict[Any, int] = {}
     masks = [_coverage_mask(cell, bit_numbers) for cell in cells]
@@ -64,39 +64,39 @@ def choose_cells(promises: PromiseTable, judged: Mapping[str, Sequence[str]]) ->
 
 
 def build_cell(
-    promises: PromiseTable,
+    table: GuaranteeTable,
     guarantees: Sequence[str],
     workload: str,
     configuration: Mapping[str, Setting],
     faults: Sequence[str],
 ) -> Cell:
-    """Build a cell, and look up what is promised for each of the `guarantees` that its workload checks."""
+    """Build a cell, and look up what is guaranteed for each of the `guarantees` that its workload checks."""
     kinds = frozenset(faults)
     return Cell(
         workload=workload,
         configuration=dict(configuration),
         faults=tuple(sorted(kinds)),
-        promises={guarantee: promises.promise(configuration, kinds, guarantee) for guarantee in guarantees},
+        guarantees={guarantee: table.status(configuration, kinds, guarantee) for guarantee in guarantees},
     )
 
 
-def _list_all_cells(promises: PromiseTable, judged: Mapping[str, Sequence[str]]) -> Iterator[Cell]:
-    names = list(promises.dimensions)
-    for values in product(*promises.dimensions.values()):
+def _list_all_cells(table: GuaranteeTable, judged: Mapping[str, Sequence[str]]) -> Iterator[Cell]:
+    names = list(table.dimensions)
+    for values in product(*table.dimensions.values()):
         configuration = dict(zip(names, values, strict=True))
-        if not promises.possible(configuration):
+        if not table.possible(configuration):
             continue
-        for faults, (workload, guarantees) in product(promises.faults, judged.items()):
-            yield build_cell(promises, guarantees, workload, configuration, sorted(faults))
+        for faults, (workload, guarantees) in product(table.faults, judged.items()):
+            yield build_cell(table, guarantees, workload, configuration, sorted(faults))
 
 
 def _coverage_mask(cell: Cell, bit_numbers: dict[Any, int]) -> int:
     """Return the pairs and reasons that a cell covers as a bit mask. `bit_numbers` assigns a bit to each new one."""
     choices = [*cell.configuration.items(), ("faults", cell.faults), ("workload", cell.workload)]
     targets: list[Any] = list(combinations(choices, 2))
-    if all(promise.holds for promise in cell.promises.values()):
+    if all(status.holds for status in cell.guarantees.values()):
         targets += [("holds", pair) for pair in targets]
-    targets += [(guarantee, promise.reason) for guarantee, promise in cell.promises.items()]
+    targets += [(guarantee, status.reason) for guarantee, status in cell.guarantees.items()]
     mask = 0
     for target in targets:
         mask |= 1 << bit_numbers.setdefault(target, len(bit_numbers))

@@ -1,10 +1,10 @@
-"""A level of consistency is promised only as far as the guarantees that it implies are."""
+"""A level of consistency is guaranteed only as far as the guarantees that it implies are."""
 
 from __future__ import annotations
 
 import pytest
 
-from splitbrain.harness.runs.promises import promises_of
+from splitbrain.harness.runs.guarantees import guarantees_of
 from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.system import SYSTEM as STORE
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
@@ -21,18 +21,18 @@ from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
         (POSTGRES, "register", {}, None),  # all its reads go to the primary
     ],
 )
-def test_a_level_is_not_promised_if_a_guarantee_that_it_implies_is_not(
+def test_a_level_is_not_guaranteed_if_a_guarantee_that_it_implies_is_not(
     system, workload, changed, option, level
 ) -> None:
-    """`option` is the one that gives the promise up, or None if the level is promised."""
-    promises = promises_of(Plan(workload=workload, options=changed), system)
-    reason = promises.explain_guarantee(frozenset(), level)
+    """`option` is the one that gives the guarantee up, or None if the level is guaranteed."""
+    guarantees = guarantees_of(Plan(workload=workload, options=changed), system)
+    reason = guarantees.explain_guarantee(frozenset(), level)
     assert reason is not None
-    assert reason.promised == (option is None)
+    assert reason.guaranteed == (option is None)
     assert reason.option == (option or "")
 
 
 def test_a_guarantee_that_no_level_implies_stays_as_the_system_says() -> None:
-    promises = promises_of(Plan(workload="txn"), POSTGRES)
-    assert set(POSTGRES.promises.guarantees) < set(promises.guarantees)
-    assert "unique-ids" not in promises.guarantees
+    guarantees = guarantees_of(Plan(workload="txn"), POSTGRES)
+    assert set(POSTGRES.guarantees.guarantees) < set(guarantees.guarantees)
+    assert "unique-ids" not in guarantees.guarantees

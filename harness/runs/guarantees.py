@@ -1,8 +1,8 @@
-"""Finds out what a plan promises: either the system's table of promises, or what the user declares.
+"""Finds out what a plan guarantees: either the system's guarantee table, or what the user declares.
 
-The promises decide which checkers judge a run, which faults it gets by default, and whether an anomaly is a bug.
+The guarantees decide which checkers judge a run, which faults it gets by default, and whether an anomaly is a bug.
 
-    find_promised(test)     # {"durability"}: the guarantees whose violation would be a bug
+    find_guaranteed(test)     # {"durability"}: the guarantees whose violation would be a bug
     may_kill_all(test)      # whether the system is expected to survive that
 """
 
@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from splitbrain.base import registry
 from splitbrain.base.errors import PlanError
+from splitbrain.guarantees.explain import RunGuarantees
+from splitbrain.guarantees.table import Break, GuaranteeTable
 from splitbrain.harness.judging import suites
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.plan import Plan
-from splitbrain.promises.explain import RunPromises
-from splitbrain.promises.table import Break, PromiseTable
 from splitbrain.verdicts.fault_facts import find_facts
 from splitbrain.verdicts.guarantees import (
     AT_LEAST_ONCE,
@@ -64,7 +64,7 @@ WORKLOADS: Final[Mapping[str, str | None]] = {
 
 
 class ResolvedTest(Protocol):
-    """The parts of a resolved `Test` that decide what it promises."""
+    """The parts of a resolved `Test` that decide what it guarantees."""
 
     @property
     def plan(self) -> Plan: ...
@@ -76,14 +76,14 @@ class ResolvedTest(Protocol):
     def checkers(self) -> Sequence[Checker]: ...
 
 
-# ── looking promises up ──────────────────────────────────────────────────────────────────────────────────────────────
+# ── looking guarantees up ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def promises_of(plan: Plan, system: System) -> RunPromises | None:
-    """Return what is promised with the plan's settings and workload; None if the system and the plan don't say."""
+def guarantees_of(plan: Plan, system: System) -> RunGuarantees | None:
+    """Return what is guaranteed with the plan's settings and workload; None if the system and the plan don't say."""
     # A system without a table guarantees whatever is checked.
-    declared = plan.check if system.promises is None else ()
-    table = _build_table(plan, declared) if declared else system.promises
+    declared = plan.check if system.guarantees is None else ()
+    table = _build_table(plan, declared) if declared else system.guarantees
     if table is None:
         return None
     if plan.nodes == 1:
@@ -94,7 +94,7 @@ def promises_of(plan: Plan, system: System) -> RunPromises | None:
         judged = ()
     defaults = {option.name: option.default for option in system.options}
     settings = defaults | unprefix_options(plan.options, system.name)
-    return RunPromises(
+    return RunGuarantees(
         system=system.name, table=table, settings=settings, judged=judged, covers_all_faults=bool(declared)
     )
 
@@ -113,33 +113,33 @@ def judges_sessions(test: ResolvedTest) -> bool:
     return not find_judged(test).isdisjoint(OF_SESSIONS)
 
 
-def find_promised(test: ResolvedTest, faults: Collection[str] | None = None) -> frozenset[str]:
+def find_guaranteed(test: ResolvedTest, faults: Collection[str] | None = None) -> frozenset[str]:
     """Return the guarantees that a test judges, except those that its settings give up under these faults.
 
-    A system that declares nothing gives up nothing, except under a fault that voids all promises, and what its clients
-    do not ask for. If the set is empty, the test can only find a crash or corruption.
+    A system that declares nothing gives up nothing, except under a fault that voids all guarantees, and what its
+    clients do not ask for. If the set is empty, the test can only find a crash or corruption.
 
     Args:
         faults: Fault types; None for the plan's faults.
     """
 
     kinds = test.plan.nemesis if faults is None else faults
-    if any(find_facts(kind).voids_promises for kind in kinds):
+    if any(find_facts(kind).voids_guarantees for kind in kinds):
         return frozenset()
     judged = find_judged(test)
-    promises = promises_of(test.plan, test.system)
-    if promises is None:
+    guarantees = guarantees_of(test.plan, test.system)
+    if guarantees is None:
         return judged if _asks_for_snapshots(test) else judged - OF_SNAPSHOTS
-    names = promises.match_faults({kind: find_facts(kind) for kind in kinds})
-    promised = set()
+    names = guarantees.match_faults({kind: find_facts(kind) for kind in kinds})
+    guaranteed = set()
     for name in judged:
-        guarantee = find_covering([name], promises.guarantees)
+        guarantee = find_covering([name], guarantees.guarantees)
         if guarantee == TRANSACTIONS and test.plan.level:
             guarantee = test.plan.level
-        explanation = promises.explain_guarantee(names, guarantee) if guarantee else None
-        if explanation is None or explanation.promised:
-            promised.add(name)
-    return frozenset(promised)
+        explanation = guarantees.explain_guarantee(names, guarantee) if guarantee else None
+        if explanation is None or explanation.guaranteed:
+            guaranteed.add(name)
+    return frozenset(guaranteed)
 
 
 def _asks_for_snapshots(test: ResolvedTest) -> bool:
@@ -159,19 +159,19 @@ def uses_data_directory(plan: Plan) -> bool:
 
 
 def may_kill_all(test: ResolvedTest) -> bool:
-    """Whether all nodes may be killed at once: durability is promised, or the server uses {data}."""
+    """Whether all nodes may be killed at once: durability is guaranteed, or the server uses {data}."""
     if uses_data_directory(test.plan):
         return True
-    promises = promises_of(test.plan, test.system)
-    if promises is None or promises.table.durability not in promises.guarantees:
+    guarantees = guarantees_of(test.plan, test.system)
+    if guarantees is None or guarantees.table.durability not in guarantees.guarantees:
         return False
-    return promises.table.survives_kills(promises.settings)
+    return guarantees.table.survives_kills(guarantees.settings)
 
 
 # ── --check ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _build_table(plan: Plan, names: Sequence[str]) -> PromiseTable:
+def _build_table(plan: Plan, names: Sequence[str]) -> GuaranteeTable:
     """Build the table of a system that guarantees exactly `names`, and after a loss of data only with durability."""
     guarantees = [TRANSACTIONS if is_isolation_level(name) else name for name in names]
     isolation = _find_level(names) or STRICT.name
@@ -184,7 +184,7 @@ def _build_table(plan: Plan, names: Sequence[str]) -> PromiseTable:
         if _may_hold_only_copy_in_memory(plan, names):
             reason = "a kill may lose data that is only in memory, and --check does not include durability"
             breaks.append(Break(given_up, reason, faults="kill"))
-    return PromiseTable({}, *breaks, guarantees=guarantees, isolation=isolation)
+    return GuaranteeTable({}, *breaks, guarantees=guarantees, isolation=isolation)
 
 
 def _may_hold_only_copy_in_memory(plan: Plan, guarantees: Sequence[str]) -> bool:
@@ -225,7 +225,7 @@ def choose_workload(names: Sequence[str]) -> str | None:
 
 
 def choose_level(plan: Plan, system: System, workload: Workload) -> str:
-    """Return the level by which transactions are judged: the plan's, else the promised one. "" is the strongest.
+    """Return the level by which transactions are judged: the plan's, else the guaranteed one. "" is the strongest.
 
     Raises:
         PlanError: The plan has a level, but its workload has no transactions.
@@ -234,11 +234,11 @@ def choose_level(plan: Plan, system: System, workload: Workload) -> str:
         if plan.level:
             raise PlanError(f"The plan has an isolation level, but {plan.workload} has no transactions: add -w txn.")
         return ""
-    promises = promises_of(plan, system)
+    guarantees = guarantees_of(plan, system)
     requested = plan.level or _find_level(plan.check)
-    if requested or promises is None:
+    if requested or guarantees is None:
         return requested
-    level = promises.table.level(promises.settings)
+    level = guarantees.table.level(guarantees.settings)
     return "" if level == STRICT.name else level
 
 
@@ -306,7 +306,7 @@ def _can_check(name: str, model: str) -> bool:
     return suites.can_judge(checker, model)
 
 
-def find_untested_promises(test: ResolvedTest) -> dict[str, str]:
+def find_untested_guarantees(test: ResolvedTest) -> dict[str, str]:
     """Return the guarantees in `plan.check` that no checker of a test judges, each with options that would test it."""
     guarantees, levels = find_tested(find_judged(test), level_of(test.plan.level) or STRICT)
     # A stronger guarantee does not show that sessions moved between replicas.

@@ -1,10 +1,10 @@
-"""What the store promises: a few cases by name, and laws over all configurations and faults."""
+"""What the store guarantees: a few cases by name, and laws over all configurations and faults."""
 
 from itertools import product
 
 import pytest
 
-from splitbrain.system_under_test.leader_follower.promises import DIMENSIONS, GUARANTEES, PROMISES
+from splitbrain.system_under_test.leader_follower.guarantees import DIMENSIONS, GUARANTEE_NAMES, GUARANTEES
 from splitbrain.system_under_test.leader_follower.system import OPTIONS, SYSTEM
 
 SAFE = {
@@ -17,22 +17,22 @@ SAFE = {
 }
 """The default configuration."""
 
-FAULTS = PROMISES.faults
+FAULTS = GUARANTEES.faults
 ALL_FAULTS = "partition kill power pause clock-skew"
 SESSION = {"read-your-writes", "monotonic-reads"}
-ALL_GUARANTEES = set(GUARANTEES)
+ALL_GUARANTEES = set(GUARANTEE_NAMES)
 
 
-def promised(faults: str, **switches) -> set[str]:
+def guaranteed(faults: str, **switches) -> set[str]:
     """Return the guarantees that hold under these faults, in the safest configuration with some switches changed."""
     kinds = frozenset(faults.split())
-    return {name for name in GUARANTEES if PROMISES.promise(SAFE | switches, kinds, name).holds}
+    return {name for name in GUARANTEE_NAMES if GUARANTEES.status(SAFE | switches, kinds, name).holds}
 
 
 def possible_configurations():
     for values in product(*DIMENSIONS.values()):
         configuration = dict(zip(DIMENSIONS, values, strict=True))
-        if PROMISES.possible(configuration):
+        if GUARANTEES.possible(configuration):
             yield configuration
 
 
@@ -65,8 +65,8 @@ def possible_configurations():
         ("clock-skew", {"read": "lease", "lease": "wall"}, ALL_GUARANTEES),
     ],
 )
-def test_the_promises_of_the_pattern(faults, switches, expected) -> None:
-    assert promised(faults, **switches) == expected
+def test_the_guarantees_of_the_pattern(faults, switches, expected) -> None:
+    assert guaranteed(faults, **switches) == expected
 
 
 def test_the_dimensions_are_the_switches_of_the_server() -> None:
@@ -74,14 +74,14 @@ def test_the_dimensions_are_the_switches_of_the_server() -> None:
     choices["read"].remove("leader")  # auto includes it
     assert {name: set(values) for name, values in DIMENSIONS.items()} == {name: choices[name] for name in DIMENSIONS}
     assert {name: values[0] for name, values in DIMENSIONS.items()} == SAFE
-    assert SYSTEM.promises is PROMISES
+    assert SYSTEM.guarantees is GUARANTEES
 
 
-def test_more_faults_never_mean_more_promises() -> None:
+def test_more_faults_never_mean_more_guarantees() -> None:
     for configuration in possible_configurations():
-        for guarantee, fewer, more in product(GUARANTEES, FAULTS, FAULTS):
-            if fewer < more and PROMISES.promise(configuration, more, guarantee).holds:
-                assert PROMISES.promise(configuration, fewer, guarantee).holds, (configuration, fewer, more, guarantee)
+        for guarantee, fewer, more in product(GUARANTEE_NAMES, FAULTS, FAULTS):
+            if fewer < more and GUARANTEES.status(configuration, more, guarantee).holds:
+                assert GUARANTEES.status(configuration, fewer, guarantee).holds, (configuration, fewer, more, guarantee)
 
 
 @pytest.mark.parametrize(
@@ -91,31 +91,31 @@ def test_the_safest_value_of_a_switch_breaks_nothing_that_another_keeps(name, sa
     """Two exceptions: without elections no leader is replaced, and `--read lease` needs a lease."""
     for configuration in possible_configurations():
         safer = configuration | {name: safest}
-        if not PROMISES.possible(safer) or (name == "election" and configuration["election"] == "none"):
+        if not GUARANTEES.possible(safer) or (name == "election" and configuration["election"] == "none"):
             continue
-        for faults, guarantee in product(FAULTS, GUARANTEES):
-            if PROMISES.promise(configuration, faults, guarantee).holds:
-                assert PROMISES.promise(safer, faults, guarantee).holds, (configuration, faults, guarantee)
+        for faults, guarantee in product(FAULTS, GUARANTEE_NAMES):
+            if GUARANTEES.status(configuration, faults, guarantee).holds:
+                assert GUARANTEES.status(safer, faults, guarantee).holds, (configuration, faults, guarantee)
 
 
-def test_without_durability_nothing_is_promised() -> None:
+def test_without_durability_nothing_is_guaranteed() -> None:
     for configuration, faults in product(possible_configurations(), FAULTS):
-        if not PROMISES.promise(configuration, faults, "durability").holds:
-            assert not any(PROMISES.promise(configuration, faults, name).holds for name in GUARANTEES)
+        if not GUARANTEES.status(configuration, faults, "durability").holds:
+            assert not any(GUARANTEES.status(configuration, faults, name).holds for name in GUARANTEE_NAMES)
 
 
 def test_each_of_the_ten_dangers_is_the_reason_of_some_row_and_every_row_has_a_reason() -> None:
     reasons = {
-        PROMISES.promise(configuration, faults, guarantee)
-        for configuration, faults, guarantee in product(possible_configurations(), FAULTS, GUARANTEES)
+        GUARANTEES.status(configuration, faults, guarantee)
+        for configuration, faults, guarantee in product(possible_configurations(), FAULTS, GUARANTEE_NAMES)
     }
-    assert len({promise.reason for promise in reasons if not promise.holds}) == 10
-    for promise in reasons:
-        assert len(promise.reason.split()) >= 4
-        assert not promise.reason.endswith(".")
+    assert len({guarantee.reason for guarantee in reasons if not guarantee.holds}) == 10
+    for guarantee in reasons:
+        assert len(guarantee.reason.split()) >= 4
+        assert not guarantee.reason.endswith(".")
 
 
 def test_a_configuration_that_the_server_refuses_is_not_possible() -> None:
-    assert not PROMISES.possible(SAFE | {"read": "lease"})
-    assert not PROMISES.possible(SAFE | {"election": "none", "lease": "monotonic"})
-    assert PROMISES.possible(SAFE | {"read": "lease", "lease": "wall"})
+    assert not GUARANTEES.possible(SAFE | {"read": "lease"})
+    assert not GUARANTEES.possible(SAFE | {"election": "none", "lease": "monotonic"})
+    assert GUARANTEES.possible(SAFE | {"read": "lease", "lease": "wall"})

@@ -2,11 +2,11 @@
 
 from itertools import combinations, product
 
-from splitbrain.promises.cells import Cell, choose_cells
-from splitbrain.promises.table import Break, PromiseTable
+from splitbrain.guarantees.cells import Cell, choose_cells
+from splitbrain.guarantees.table import Break, GuaranteeTable
 
 DIMENSIONS = {"copies": ("all", "one"), "sync": (True, False), "colour": ("red", "green", "blue")}
-PROMISES = PromiseTable(
+GUARANTEES = GuaranteeTable(
     DIMENSIONS,
     Break("linearizability durability read-your-writes", "not synced", faults="power", sync=[False]),
     Break("durability", "only one copy", faults="kill", copies=["one"]),
@@ -28,8 +28,8 @@ def find_pairs(cells):
 def list_all_pairs():
     """Every pair of values of two dimensions, except the impossible one."""
     values = {
-        **PROMISES.dimensions,
-        "faults": [tuple(sorted(faults)) for faults in PROMISES.faults],
+        **GUARANTEES.dimensions,
+        "faults": [tuple(sorted(faults)) for faults in GUARANTEES.faults],
         "workload": list(JUDGED),
     }
     every_pair = set()
@@ -40,12 +40,12 @@ def list_all_pairs():
 
 
 def test_every_pair_of_choices_is_covered() -> None:
-    assert find_pairs(choose_cells(PROMISES, JUDGED)) == list_all_pairs()
+    assert find_pairs(choose_cells(GUARANTEES, JUDGED)) == list_all_pairs()
 
 
-def test_every_safe_pair_is_covered_by_a_row_that_promises_everything() -> None:
-    cells = choose_cells(PROMISES, JUDGED)
-    safe_cells = [cell for cell in cells if all(promise.holds for promise in cell.promises.values())]
+def test_every_safe_pair_is_covered_by_a_row_that_guarantees_everything() -> None:
+    cells = choose_cells(GUARANTEES, JUDGED)
+    safe_cells = [cell for cell in cells if all(guarantee.holds for guarantee in cell.guarantees.values())]
     covered = find_pairs(safe_cells)
     assert (("sync", False), ("faults", ("kill",))) in covered
     assert (("copies", "one"), ("faults", ("power",))) in covered
@@ -55,30 +55,30 @@ def test_every_safe_pair_is_covered_by_a_row_that_promises_everything() -> None:
 
 def test_every_reason_is_covered() -> None:
     reasons = set()
-    for cell in choose_cells(PROMISES, JUDGED):
-        reasons.update((name, promise.reason) for name, promise in cell.promises.items())
+    for cell in choose_cells(GUARANTEES, JUDGED):
+        reasons.update((name, guarantee.reason) for name, guarantee in cell.guarantees.items())
     assert ("durability", "only one copy") in reasons
-    assert {(name, "not synced") for name in PROMISES.guarantees} <= reasons
+    assert {(name, "not synced") for name in GUARANTEES.guarantees} <= reasons
 
 
 def test_the_rows_are_few_and_always_the_same() -> None:
-    cells = choose_cells(PROMISES, JUDGED)
-    assert cells == choose_cells(PROMISES, JUDGED)
+    cells = choose_cells(GUARANTEES, JUDGED)
+    assert cells == choose_cells(GUARANTEES, JUDGED)
     configuration_count = 2 * 2 * 3 - 2  # copies, sync and colour, without the two that have one copy and are blue
     full_size = configuration_count * 4 * 2  # times the sets of faults and the workloads
     assert len(cells) < full_size / 2
     assert not any(cell.configuration["copies"] == "one" and cell.configuration["colour"] == "blue" for cell in cells)
 
 
-def test_promises_narrow_to_what_exists() -> None:
-    narrowed = PROMISES.narrow(DIMENSIONS | {"colour": ("red",)}, {"kill"})
+def test_guarantees_narrow_to_what_exists() -> None:
+    narrowed = GUARANTEES.narrow(DIMENSIONS | {"colour": ("red",)}, {"kill"})
     assert narrowed.dimensions == {"copies": ("all", "one"), "sync": (True, False), "colour": ("red",)}
     assert list(narrowed.faults) == [frozenset(), frozenset({"kill"})]
     assert {cell.configuration["colour"] for cell in choose_cells(narrowed, JUDGED)} == {"red"}
 
 
 def test_a_dimension_that_the_system_does_not_have_is_left_out() -> None:
-    narrowed = PROMISES.narrow({"copies": ("all", "one")}, set())
+    narrowed = GUARANTEES.narrow({"copies": ("all", "one")}, set())
     assert list(narrowed.dimensions) == ["copies"]
 
 
