@@ -100,7 +100,7 @@ def record_offers(elements: str) -> History:
 
 
 def main() -> None:
-    """Judge a history with two offers, and one with three. `verify` checks each verdict again, independently."""
+    """Check a history with two offers, and one with three. `verify` checks each verdict again, independently."""
     for elements in ("ab", "abc"):
         history = record_offers(elements)
         checker = Linearizability(SMALL_QUEUE)

@@ -6,8 +6,8 @@ This directory holds the core, such as `splitbrain.history`. The five other top-
     from splitbrain import simulate
 
     @simulate(nodes=3, nemesis=("partition",), seeds=50)
-    def test_the_store_is_linearizable(judged):
-        judged.assert_valid()
+    def test_the_store_is_linearizable(checked):
+        checked.assert_valid()
 """
 
 # Import nothing here, not even `__future__`: under `python -m`, the working directory is still on the import path.
@@ -23,10 +23,10 @@ if TYPE_CHECKING:
     from splitbrain.checkers.models import IMPOSSIBLE, UNKNOWN, Call, Decision, Model, blame_calls
     from splitbrain.generator import PENDING, Context, Generator, Pending
     from splitbrain.harness import products
+    from splitbrain.harness.analysis.analyze import analyze
     from splitbrain.harness.cli.check import check
     from splitbrain.harness.environments.simulation.environment import SimEnvironment
     from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind
-    from splitbrain.harness.judging.judge import judge
     from splitbrain.harness.publishing.keep import keep
     from splitbrain.harness.runs.execute import execute
     from splitbrain.harness.runs.finished import FinishedRun
@@ -59,7 +59,7 @@ else:
         "verdicts.result": ("Result",),
         "harness.runs.execute": ("execute",),
         "harness.runs.finished": ("FinishedRun",),
-        "harness.judging.judge": ("judge",),
+        "harness.analysis.analyze": ("analyze",),
         "harness.publishing.keep": ("keep",),
         "harness.runs.observer": ("Observer",),
         "harness.runs.resolve": ("Test",),
@@ -136,12 +136,12 @@ __all__ = [
     "Verdict",
     "Workload",
     "__version__",
+    "analyze",
     "ask_every_node",
     "blame_calls",
     "check",
     "execute",
     "generator",
-    "judge",
     "keep",
     "products",
     "resolve",

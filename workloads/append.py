@@ -13,7 +13,7 @@ from splitbrain.workloads.objects import ObjectWorkload, object_options
 
 WORKLOAD = ObjectWorkload(
     name="append",
-    summary="appends to lists and reads of whole lists; judged for lost, duplicated or reordered elements",
+    summary="appends to lists and reads of whole lists; checked for lost, duplicated or reordered elements",
     model="list",
     examples=messages.LIST,
     change="append",

@@ -60,7 +60,7 @@ class BankWorkload(Workload):
 
     name: str = "bank"
     examples = messages.BANK
-    summary: str = "transfers between accounts and reads of all balances; judged for a wrong total and for overdrafts"
+    summary: str = "transfers between accounts and reads of all balances; checked for a wrong total and for overdrafts"
     operations: frozenset[str] = frozenset({"transfer", "read"})
     options: tuple[Option, ...] = (ACCOUNTS,)
     allows_further_writes = True

@@ -2,7 +2,7 @@
 
     add 1 → ok   final reads: n1 → [1], n2 → []   pause   n1 → [1], n2 → []   pause   n1 → [1], n2 → [1]
 
-Each round reads the objects that were incomplete, from every node. The checker `eventual` judges the last answer of
+Each round reads the objects that were incomplete, from every node. The checker `eventual` checks the last answer of
 each node, and takes the others for ordinary reads.
 """
 

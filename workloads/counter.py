@@ -14,7 +14,7 @@ from splitbrain.workloads.objects import ObjectWorkload, object_options
 
 WORKLOAD = ObjectWorkload(
     name="counter",
-    summary="increments and reads of counters; judged for lost and repeated increments",
+    summary="increments and reads of counters; checked for lost and repeated increments",
     model="counter",
     examples=messages.COUNTER,
     change="increment",

@@ -140,7 +140,7 @@ class KafkaWorkload(Workload):
 
     name: str = "kafka"
     examples = messages.LOGS
-    summary: str = "sends to logs, and polls; judged for messages that are lost, repeated or reordered"
+    summary: str = "sends to logs, and polls; checked for messages that are lost, repeated or reordered"
     operations: frozenset[str] = frozenset(
         {"send", "txn", "poll", "assign", "subscribe", "drain", "commit", "committed"}
     )

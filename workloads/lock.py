@@ -122,7 +122,7 @@ class LockWorkload(Workload):
 
     name: str = "lock"
     examples = messages.LOCK
-    summary: str = "locks acquired and released with fencing tokens; judged for one holder at a time"
+    summary: str = "locks acquired and released with fencing tokens; checked for one holder at a time"
     operations: frozenset[str] = frozenset({"acquire", "release"})
     options: tuple[Option, ...] = (
         Option("keys", 3, "how many locks are in use at a time", most=1000),

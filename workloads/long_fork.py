@@ -66,7 +66,7 @@ class LongForkWorkload(Workload):
     name: str = "long-fork"
     examples = messages.WRITES_IN_TRANSACTIONS
     is_audited = True
-    summary: str = "writes to groups of keys and reads of a group; judged for reads that see writes in opposite orders"
+    summary: str = "writes to groups of keys and reads of a group; checked for reads that see writes in opposite orders"
     operations: frozenset[str] = frozenset({"txn"})
     options: tuple[Option, ...] = (Option("group", 8, "how many keys are read together", least=1, most=100),)
     varies = {"group": (8, 2)}

@@ -73,7 +73,7 @@ class ObjectWorkload(Workload):
     """A workload of one kind of object, which starts empty. At the end, every object is read from every node.
 
     Attributes:
-        model: The model that the history is judged by.
+        model: The model that the history is checked by.
         change: The operation that changes an object.
         read, value: As in `ObjectOps`.
         has_impatient_clients: Set this only if a read shows whether an indeterminate change happened. On a counter,

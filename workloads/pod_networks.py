@@ -65,7 +65,7 @@ class PodNetworksWorkload(Workload):
 
     name: str = "pod-networks"
     examples = messages.POD_NETWORKS
-    summary: str = "new Nodes of Kubernetes; judged for pod networks that were given out twice"
+    summary: str = "new Nodes of Kubernetes; checked for pod networks that were given out twice"
     operations: frozenset[str] = frozenset({GENERATE})
     options: tuple[Option, ...] = ()
     sets_pace: bool = True

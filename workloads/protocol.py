@@ -122,5 +122,5 @@ class Workload:
         raise NotImplementedError
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
-        """Create the checkers that judge the history."""
+        """Create the checkers that check the history."""
         raise NotImplementedError

@@ -165,7 +165,7 @@ class QueueWorkload(ObjectWorkload):
 
 WORKLOAD = QueueWorkload(
     name="queue",
-    summary="enqueues and dequeues; judged for lost, duplicated, invented or reordered elements",
+    summary="enqueues and dequeues; checked for lost, duplicated, invented or reordered elements",
     model="queue",
     examples=messages.QUEUE,
     change="enqueue",
@@ -173,6 +173,6 @@ WORKLOAD = QueueWorkload(
     options=object_options(
         "queue", ops_per_key=400, reads=Option("dequeues", 0.45, "share of dequeues; with fewer than half, queues grow")
     ),
-    # The order of a queue is judged where that needs no search, which can take longer than the run.
+    # The order of a queue is checked where that needs no search, which can take longer than the run.
     create_checkers=lambda: (ExactlyOnce(), Extra(Linearizability("queue", may_search=False))),
 )

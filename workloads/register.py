@@ -178,7 +178,7 @@ class RegisterWorkload(Workload):
     name: str = "register"
     examples = messages.REGISTER
     is_audited = True
-    summary: str = "reads, writes and compare-and-sets on independent registers; judged for linearizability"
+    summary: str = "reads, writes and compare-and-sets on independent registers; checked for linearizability"
     operations: frozenset[str] = frozenset({"read", "write", "cas"})
     optional_operations: frozenset[str] = frozenset({"cas"})
     options: tuple[Option, ...] = (

@@ -136,7 +136,7 @@ class SessionWorkload(Workload):
     sets_pace: bool = True
     hops: bool = True
     is_audited = True
-    summary: str = "sessions that write and read while hopping between nodes; judged for the session guarantees"
+    summary: str = "sessions that write and read while hopping between nodes; checked for the session guarantees"
     operations: frozenset[str] = frozenset({"read", "write"})
     options: tuple[Option, ...] = (
         Option("keys", 3, "how many keys are in use at a time", most=1000),

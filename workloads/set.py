@@ -13,7 +13,7 @@ from splitbrain.workloads.objects import ObjectWorkload, object_options
 
 WORKLOAD = ObjectWorkload(
     name="set",
-    summary="adds to sets and reads of whole sets; judged for lost elements and stale reads",
+    summary="adds to sets and reads of whole sets; checked for lost elements and stale reads",
     model="set",
     examples=messages.SET,
     change="add",

@@ -1,6 +1,6 @@
 """Adds, removes and looks up the same few elements of sets: the workload that finds removed elements that come back.
 
-Each element of each set is judged for linearizability by itself.
+Each element of each set is checked for linearizability by itself.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ class SetRemoveWorkload(ObjectWorkload):
 
 WORKLOAD = SetRemoveWorkload(
     name="set-remove",
-    summary="adds, removes and lookups of elements of sets; judged for linearizability",
+    summary="adds, removes and lookups of elements of sets; checked for linearizability",
     model="set",
     examples=messages.SET_REMOVE,
     change="add",

@@ -101,12 +101,12 @@ def _has_registers(run: RunTraits) -> bool:
 
 @dataclass(frozen=True)
 class TxnWorkload(Workload):
-    """Transactions on rotating keys, judged by the plan's isolation level."""
+    """Transactions on rotating keys, checked by the plan's isolation level."""
 
     name: str = "txn"
     examples = messages.APPENDS_IN_TRANSACTIONS
     is_audited = True
-    summary: str = "transactions of reads and appends on several lists; judged by an isolation level"
+    summary: str = "transactions of reads and appends on several lists; checked by an isolation level"
     operations: frozenset[str] = frozenset({"txn"})
     options: tuple[Option, ...] = (
         Option("keys", 3, "how many keys are in use at a time", least=1, most=1000),

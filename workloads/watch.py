@@ -249,7 +249,7 @@ class WatchWorkload(Workload):
 
     name: str = "watch"
     examples = messages.WATCH
-    summary: str = "writes, and streams that watch them; judged for events that are lost, repeated or reordered"
+    summary: str = "writes, and streams that watch them; checked for events that are lost, repeated or reordered"
     operations: frozenset[str] = frozenset({"put", "delete", "txn", "compact", "watch", "events"})
     optional_operations: frozenset[str] = frozenset({"delete", "txn", "compact"})
     options: tuple[Option, ...] = (STARTS, OLD_READS, VALUE_BYTES, SLOW_CONSUMERS)

@@ -19,7 +19,7 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.judging.suites import suite_of
+from splitbrain.harness.analysis.suites import suite_of
 from splitbrain.history.op import Op
 from splitbrain.history.reader import read_history
 

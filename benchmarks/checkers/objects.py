@@ -3,8 +3,8 @@
     python benchmarks/checkers/objects.py [--operations 200000] [--clients 10] [--only queue]
 
 Concurrent clients call a correct object, and their history is written to a file. A new process then measures "read"
-(parsing the file), "judge" (the checker) and "verify" (the re-check of the certificate), in CPU seconds. "ops/s"
-covers reading and judging, and "MB" is the peak memory. In a "wrong" history, two late operations have swapped their
+(parsing the file), "check" (the checker) and "verify" (the re-check of the certificate), in CPU seconds. "ops/s"
+covers reading and checking, and "MB" is the peak memory. In a "wrong" history, two late operations have swapped their
 results. The "staleness" rows use the registers with versions from `benchmarks/checkers/sessions.py`.
 """
 
@@ -251,7 +251,7 @@ class Recording:
                 return
 
     def read_once(self, process: int) -> None:
-        """Read the whole object. Without that, the last adds to a set cannot be judged."""
+        """Read the whole object. Without that, the last adds to a set cannot be checked."""
         self._invoke(process, Request("read"))
         self._complete(process)
 
@@ -384,7 +384,7 @@ def main() -> None:
         print(measure(checker, options.file))
         return
 
-    figures = f"{'read s':>8}{'judge s':>9}{'ops/s':>11}{'verify s':>10}{'MB':>7}"
+    figures = f"{'read s':>8}{'check s':>9}{'ops/s':>11}{'verify s':>10}{'MB':>7}"
     print(f"{'object':25}{'operations':>11}{'answer':>9}{figures}")
     for name, case in CASES.items():
         if options.only in name:

@@ -59,11 +59,11 @@ def time_shrinking():
     fields = {**PLAN, "options": options, "nemesis": ("partition",), "target": "leader", "time_limit_s": 6.0}
     fields |= {"interval_s": 0.2, "duration_s": 0.35}
     for seed in range(1, 100):
-        judged = run_plan({**fields, "seed": seed})
-        if judged.anomalies():
+        checked = run_plan({**fields, "seed": seed})
+        if checked.anomalies():
             break
     began = time.process_time()
-    shrunk, _ = shrink_run(judged, choose_anomalies(judged.result), budget_s=60)
+    shrunk, _ = shrink_run(checked, choose_anomalies(checked.result), budget_s=60)
     return shrunk, time.process_time() - began
 
 

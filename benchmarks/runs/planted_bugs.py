@@ -69,7 +69,7 @@ def search(bug, first_seed):
     )
 
 
-def judge_correct_store(setting, seed):
+def check_correct_store(setting, seed):
     """Return the outcome of one run without a bug, and the command that repeats it."""
     result = run_setting(setting, "", seed).result
     return result.outcome, result.repeat
@@ -123,7 +123,7 @@ def measure_false_alarms(names, runs, pool):
     futures = []
     for number in range(runs):
         earlier_runs, position = divmod(number, len(settings))
-        futures.append(pool.submit(judge_correct_store, settings[position], 1 + earlier_runs))
+        futures.append(pool.submit(check_correct_store, settings[position], 1 + earlier_runs))
     outcomes = Counter()
     is_clean = True
     for future in futures:

@@ -212,7 +212,7 @@ def main():
 
     seconds, steps, operations = time_short_runs()
     print(
-        f"{'100 operations, judged':<22}{1 / seconds:8.1f} whole runs/s   "
+        f"{'100 operations, checked':<22}{1 / seconds:8.1f} whole runs/s   "
         f"(3 nodes, kills, {seconds * 1000:.0f} ms each: {operations} operations, {steps} callbacks)"
     )
 

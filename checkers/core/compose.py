@@ -61,7 +61,7 @@ def ends_by_itself(checker: Checker, header: Header) -> bool:
     if not checker.info.polls_budget:
         return False
     model = header.model
-    if not model or model in MODELS or not checker.info.judged:
+    if not model or model in MODELS or not checker.info.checked:
         return True
     # The checker may call the model that the header names, and a plugin's model cannot poll.
     return model not in registry.names("models")

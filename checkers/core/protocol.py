@@ -84,7 +84,7 @@ class CheckerInfo:
         role: What its answer means for the outcome; see `splitbrain.verdicts.verdict.Role`.
         guarantees: What holds if it answers "valid", the most general one first, named as systems name their
             guarantees. None means one guarantee with the checker's name, or none if the checker only measures.
-        title: What it judges, for the sentence "... held."; "" for the names of the guarantees.
+        title: What it checks, for the sentence "... held."; "" for the names of the guarantees.
         kinds: How reports speak of its anomalies. Those in `checkers.core.kinds` need not be listed.
         needs_real_time: Whether it relies on the order of events of different sessions. If a history has no such
             order, its violations become "unknown".
@@ -92,15 +92,15 @@ class CheckerInfo:
             process, which is killed when the time is up.
         verifier_events_per_s: The speed of a verifier that confirms nothing until it has read the whole history. It is
             started only if it can finish at this speed. 0 for one that works key by key, and may be stopped anywhere.
-        per_key: Whether it judges each key by itself, and reports at most one anomaly for each.
-        judges_prefixes: Whether a violation at the start of a history is one of the whole, whatever follows.
+        per_key: Whether it checks each key by itself, and reports at most one anomaly for each.
+        checks_prefixes: Whether a violation at the start of a history is one of the whole, whatever follows.
             Operations that are still open count as indeterminate, and versions are left out. If so, the checker can
             stop a run: see `checkers.core.watching`.
         models: The models of histories that it understands; () for all.
-        unsupported: Functions of these models that it cannot judge.
+        unsupported: Functions of these models that it cannot check.
         needs_unique_writes: Whether it may be unable to decide if a key gets the same value twice.
-        needs_dequeues: Whether each `drain` of a queue must be expanded into dequeues before it judges a file.
-        accepts_columns: Whether it can judge a long file of transactions that was read straight into columns.
+        needs_dequeues: Whether each `drain` of a queue must be expanded into dequeues before it checks a file.
+        accepts_columns: Whether it can check a long file of transactions that was read straight into columns.
         cost: Its running time, for `splitbrain list checkers`. n is the number of operations, s that of sessions, and k
             the largest number of concurrent operations. "search" is exponential in k at worst.
         source: Where its algorithm comes from.
@@ -116,7 +116,7 @@ class CheckerInfo:
     polls_budget: bool = False
     verifier_events_per_s: int = 0
     per_key: bool = False
-    judges_prefixes: bool = False
+    checks_prefixes: bool = False
     models: tuple[str, ...] = ()
     unsupported: tuple[str, ...] = ()
     needs_unique_writes: bool = False
@@ -133,7 +133,7 @@ class CheckerInfo:
             object.__setattr__(self, "guarantees", guarantees)
 
     @property
-    def judged(self) -> tuple[str, ...]:
+    def checked(self) -> tuple[str, ...]:
         """The guarantees, with the default filled in."""
         return self.guarantees or ()
 
@@ -146,4 +146,4 @@ class Checker(Protocol):
         """Its name, and what else the harness needs to know."""
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge a history. The caller turns an exception into an "unknown" verdict."""
+        """Check a history. The caller turns an exception into an "unknown" verdict."""

@@ -1,4 +1,4 @@
-"""Copies a checker's `CheckerInfo` into its verdict, so that the judge and the reports need only the verdict.
+"""Copies a checker's `CheckerInfo` into its verdict, so that the analysis and the reports need only the verdict.
 
 It also builds the verdicts of checkers that did not finish.
 """
@@ -39,14 +39,14 @@ def accept_verdict(returned: object, info: CheckerInfo) -> Verdict:
 
 
 def with_facts(verdict: Verdict, info: CheckerInfo) -> Verdict:
-    """Add to a verdict what the judge and the reports need to know about its checker."""
+    """Add to a verdict what the analysis and the reports need to know about its checker."""
     kinds_by_name = {kind.name: kind for kind in (*COMMON_KINDS, *info.kinds, *verdict.kinds)}
     anomaly_names = dict.fromkeys(anomaly.name for part in flatten_verdicts([verdict]) for anomaly in part.anomalies)
     return msgspec.structs.replace(
         verdict,
         checker=info.name,
         role=info.role,
-        guarantees=verdict.guarantees or _answer_each_guarantee(verdict, info.judged),
+        guarantees=verdict.guarantees or _answer_each_guarantee(verdict, info.checked),
         title=verdict.title or info.title,
         per_key=info.per_key,
         kinds=tuple(kinds_by_name[name] for name in anomaly_names if name in kinds_by_name),
@@ -63,7 +63,7 @@ def _answer_each_guarantee(verdict: Verdict, guarantees: Sequence[str]) -> dict[
 
 def build_unknown_verdict(info: CheckerInfo, reason: str) -> Verdict:
     """Build the verdict of a checker that gave none."""
-    verdict = Verdict(checker=info.name, answer="unknown", summary=f"{info.name} could not be judged.", reason=reason)
+    verdict = Verdict(checker=info.name, answer="unknown", summary=f"{info.name} could not be checked.", reason=reason)
     return with_facts(verdict, info)
 
 

@@ -4,7 +4,7 @@
     watcher.read(lines)         "", or a sentence as soon as something is wrong
 
 A correct run must never be stopped. So a checker takes part only if it declares that nothing later can explain what it
-has found: with `CheckerInfo.judges_prefixes`, or with a watch of its own.
+has found: with `CheckerInfo.checks_prefixes`, or with a watch of its own.
 
 Limits: a violation is found up to a quarter of the history late. Some are found only by the check after the run.
 """
@@ -44,7 +44,7 @@ class Watch(Protocol):
 
 @runtime_checkable
 class HasWatch(Protocol):
-    """A checker that has its own way to judge a history that grows."""
+    """A checker that has its own way to check a history that grows."""
 
     def watch(self, header: Header) -> Watch:
         """Create a watch for one run."""
@@ -55,7 +55,7 @@ def can_watch(checker: Checker, header: Header) -> bool:
     if isinstance(checker, HasWatch):
         return True
     # Without real time, a write that has not begun yet may explain a read.
-    return checker.info.judges_prefixes and not header.order and ends_by_itself(checker, header)
+    return checker.info.checks_prefixes and not header.order and ends_by_itself(checker, header)
 
 
 class PrefixWatch:

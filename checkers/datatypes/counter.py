@@ -34,7 +34,7 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_value
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
-from splitbrain.checkers.linearizability.by_object import judge_keys
+from splitbrain.checkers.linearizability.by_object import check_keys
 from splitbrain.checkers.linearizability.tally import PerKeyChecker, choose_summary
 from splitbrain.checkers.models.collections import COUNTER
 from splitbrain.checkers.models.decision import Decision, Order, blame_calls
@@ -174,7 +174,7 @@ class LinearizableCounter(PerKeyChecker):
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
         rule = partial(_apply_rules, start=history.header.initial or 0)
-        tally = judge_keys(history, COUNTER, rule, budget)
+        tally = check_keys(history, COUNTER, rule, budget)
         increments = sum(call.ok and call.f != "read" for counter in tally.objects for call in counter.calls)
         counts = {**tally.counts, "increments": increments}
         return tally.build_verdict(self.info.name, self.summarize(tally.answer, counts), counts, budget)
@@ -189,7 +189,7 @@ class LinearizableCounter(PerKeyChecker):
 
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Judge one counter, as the model's fast rule. Numbers such as 2.0 are left to the search."""
+    """Check one counter, as the model's fast rule. Numbers such as 2.0 are left to the search."""
     if not calls:
         return Decision()
     decision = _apply_rules(calls, initial or 0)
@@ -199,17 +199,17 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
 
 
 def _apply_rules(calls: Sequence[Call], start: Any) -> Decision:
-    """Judge one counter. From the first value that is not a whole number, it is undecidable."""
+    """Check one counter. From the first value that is not a whole number, it is undecidable."""
     if type(start) is not int:
         return Decision(unknowable="counters do not start with a whole number")
     if all(call.status == FAIL or _find_non_integer_event(call) is None for call in calls):
-        return _judge_integers(calls, start)
+        return _check_integers(calls, start)
 
     # A violation before that value still counts. Failed calls matter for the cutoff: one that was still open then
     # might have taken effect, as far as was known.
     cutoff = min(event for event in map(_find_non_integer_event, calls) if event is not None)
     earlier_calls = _cut_off(calls, cutoff)
-    anomalies = _judge_integers(earlier_calls, start).anomalies if earlier_calls else ()
+    anomalies = _check_integers(earlier_calls, start).anomalies if earlier_calls else ()
     if not anomalies:
         return Decision(unknowable=f"a value of counter{format_name(calls[0].key)} is not a whole number")
     # The verifier has to stop reading at the cutoff as well.
@@ -237,10 +237,10 @@ def _cut_off(calls: Sequence[Call], cutoff: int) -> list[Call]:
     return known
 
 
-def _judge_integers(calls: Sequence[Call], start: int) -> Decision:
+def _check_integers(calls: Sequence[Call], start: int) -> Decision:
     if any(call.f == "increment" and call.ok and call.result is not None for call in calls):
-        return _NumberedCounter(key=calls[0].key, calls=calls, start=start).judge()
-    return _judge_unnumbered(calls, start)
+        return _NumberedCounter(key=calls[0].key, calls=calls, start=start).check()
+    return _check_unnumbered(calls, start)
 
 
 # ── increments return the new number ─────────────────────────────────────────────────────────────────────────────────
@@ -269,7 +269,7 @@ class _NumberedCounter:
         """The counter's name for a sentence, such as "counter k3"."""
         return f"counter{format_name(self.key)}"
 
-    def judge(self) -> Decision:
+    def check(self) -> Decision:
         """Apply the rules. They are exact for increments by one; otherwise only bounds are checked."""
         increments = [call for call in self.calls if call.f != "read" and call.status != FAIL]
         answered = [call for call in self.calls if call.ok]
@@ -277,13 +277,13 @@ class _NumberedCounter:
         if has_adds or any(call.result is None and call.f != "read" for call in answered):
             return Decision(inapplicable=f"{self.name} has changes of several kinds")
         if all(call.argument == 1 for call in increments):
-            return self._judge_increments_by_one(increments, answered)
+            return self._check_increments_by_one(increments, answered)
         return Decision(
             anomalies=self._find_out_of_bounds(answered, increments),
             inapplicable=f"{self.name} has increments by more or less than one",
         )
 
-    def _judge_increments_by_one(self, increments: Sequence[Call], answered: Sequence[Call]) -> Decision:
+    def _check_increments_by_one(self, increments: Sequence[Call], answered: Sequence[Call]) -> Decision:
         anomalies = []
         increment_by_number: dict[int, Call] = {}
         acknowledged = [call for call in increments if call.ok]
@@ -414,13 +414,13 @@ class _NumberedCounter:
 _ADD_ENDS, _READ_ENDS, _READ_BEGINS = range(3)
 
 
-def _judge_unnumbered(calls: Sequence[Call], start: int) -> Decision:
+def _check_unnumbered(calls: Sequence[Call], start: int) -> Decision:
     adds = [call for call in calls if call.f != "read" and call.status != FAIL]
     reads = [call for call in calls if call.f == "read" and call.ok]
     amounts = {call.argument for call in adds} - {0}
     if len(amounts) <= 1:
         amount = amounts.pop() if amounts else 1
-        return _UnnumberedCounter(adds, reads, start, amount).judge()
+        return _UnnumberedCounter(adds, reads, start, amount).check()
 
     # With several amounts, the bounds can prove a violation, but not that there is none.
     bounds = Bounds(adds, start)
@@ -466,7 +466,7 @@ class _UnnumberedCounter:
         self.levels: list[int] = []
         self.counted: list[Call | None] = []
 
-    def judge(self) -> Decision:
+    def check(self) -> Decision:
         """Find a legal order, or the first violation."""
         for read in self.reads:
             if read.f != "read":

@@ -40,7 +40,7 @@ from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_name
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
-from splitbrain.checkers.linearizability.by_object import judge_keys
+from splitbrain.checkers.linearizability.by_object import check_keys
 from splitbrain.checkers.linearizability.double_holders import find_double_holders
 from splitbrain.checkers.linearizability.tally import PerKeyChecker, choose_summary
 from splitbrain.checkers.models.decision import Decision
@@ -71,7 +71,7 @@ class FencedLock(PerKeyChecker):
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        tally = judge_keys(history, LOCK, _apply_rules, budget)
+        tally = check_keys(history, LOCK, _apply_rules, budget)
         acquired = sum(call.ok and call.f == "acquire" for lock in tally.objects for call in lock.calls)
         counts = {**tally.counts, "acquired": acquired}
         return tally.build_verdict(self.info.name, self.summarize(tally.answer, counts), counts, budget)
@@ -86,7 +86,7 @@ class FencedLock(PerKeyChecker):
 
 
 def _apply_rules(calls: Sequence[Call]) -> Decision:
-    return _LockCalls(calls).judge()
+    return _LockCalls(calls).check()
 
 
 class _LockCalls:
@@ -100,7 +100,7 @@ class _LockCalls:
         rank       2             3         4           6
 
     Attributes:
-        acquires: The acknowledged acquires. `judge` sorts them by token.
+        acquires: The acknowledged acquires. `analyze` sorts them by token.
         indeterminate_acquires: In order of invocation.
         releases: The releases that may have happened, by token.
         refusals: Acquires that failed with "held", and releases that failed with "not-holder".
@@ -126,7 +126,7 @@ class _LockCalls:
             else:
                 self.indeterminate_acquires.append(call)
 
-    def judge(self) -> Decision:
+    def check(self) -> Decision:
         """Apply all rules."""
         tokens = [*(call.result for call in self.acquires), *self.releases]
         if any(type(token) is not int for token in tokens):

@@ -9,7 +9,7 @@ This is the set test of Jepsen. It compares the read with the adds, element by e
 
     add 1 → ok, add 2 → ok, read → [1]            2 is lost
 
-Every read that is marked `final?` is judged, or else the last one that succeeded. A result of null is the empty set,
+Every read that is marked `final?` is checked, or else the last one that succeeded. A result of null is the empty set,
 since some products return null if the key is gone. An element may be missing if it was acknowledged only after the last
 of these reads began; then the answer is "unknown".
 

@@ -46,7 +46,7 @@ from splitbrain.checkers.core.json_values import parse_reported_change, thawed, 
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
-from splitbrain.checkers.linearizability.by_object import judge_keys
+from splitbrain.checkers.linearizability.by_object import check_keys
 from splitbrain.checkers.linearizability.tally import PerKeyChecker, choose_summary
 from splitbrain.checkers.models.collections import LIST, SET_FULL
 from splitbrain.checkers.models.decision import Decision
@@ -113,7 +113,7 @@ def _check_objects(checker: str, history: History, budget: Budget, *, f: str, mo
 
     def apply_rules(calls: Sequence[Call]) -> Decision:
         target = GrowOnlyObject(calls, f, history.header.initial)
-        decision = target.judge()
+        decision = target.check()
         totals = target.count_elements()
         totals["stale"] = sum(anomaly.name == "stale-read" for anomaly in decision.anomalies)
         for label, number in totals.items():
@@ -124,7 +124,7 @@ def _check_objects(checker: str, history: History, budget: Budget, *, f: str, mo
         elements = "an acknowledged element" if unread == 1 else f"{unread:,} acknowledged elements"
         return decision._replace(unknowable=f"{target.name} was not read after {elements}")
 
-    tally = judge_keys(history, model, apply_rules, budget)
+    tally = check_keys(history, model, apply_rules, budget)
     all_counts = {**tally.counts, **counts}
     return tally.build_verdict(checker, _summarize(tally.answer, all_counts), all_counts, budget)
 
@@ -144,13 +144,13 @@ def _summarize(answer: Answer, counts: Mapping[str, int]) -> str:
 
 
 def decide_list(calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Judge one list, as the model's fast rule."""
-    return GrowOnlyObject(calls, "append", initial).judge() if calls else Decision()
+    """Check one list, as the model's fast rule."""
+    return GrowOnlyObject(calls, "append", initial).check() if calls else Decision()
 
 
 def decide_set(calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Judge one set, as the model's fast rule."""
-    return GrowOnlyObject(calls, "add", initial).judge() if calls else Decision()
+    """Check one set, as the model's fast rule."""
+    return GrowOnlyObject(calls, "add", initial).check() if calls else Decision()
 
 
 class _IndexedRead:
@@ -231,7 +231,7 @@ class GrowOnlyObject:
             return None
         return parse_reported_change(insert.argument, insert.result)
 
-    def judge(self) -> Decision:
+    def check(self) -> Decision:
         """Apply all rules."""
         if self.inapplicable:
             return Decision(inapplicable=self.inapplicable)
@@ -245,7 +245,7 @@ class GrowOnlyObject:
                 raise
         if anomalies:
             return Decision(anomalies=anomalies)
-        return self._judge_order()
+        return self._check_order()
 
     def count_elements(self) -> dict[str, int]:
         """Count the acknowledged elements, and those that were lost, never read or duplicated."""
@@ -358,7 +358,7 @@ class GrowOnlyObject:
             return all(to_token(a) == to_token(b) for a, b in zip(smaller.elements, larger.elements, strict=False))
         return smaller.positions.keys() <= larger.positions.keys()
 
-    def _judge_order(self) -> Decision:
+    def _check_order(self) -> Decision:
         """Rank all calls, and check the ranks against real time. The other rules must have passed.
 
         A read of n elements has rank 2n, and inserts have the odd ranks in between. For a list that is read as [a] and

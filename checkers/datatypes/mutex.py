@@ -38,7 +38,7 @@ SHOWN_MAX: Final = 12
 
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Judge one mutex; `initial` is true, or "held", if it is held before the first operation."""
+    """Check one mutex; `initial` is true, or "held", if it is held before the first operation."""
     relevant: list[Call] = []
     kinds: list[int] = []
     for call in calls:

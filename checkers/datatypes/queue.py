@@ -43,7 +43,7 @@ _DEPENDS_ON_INDETERMINATE: Final = Decision(inapplicable="it matters what the in
 
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Judge one queue. The rule applies only if it starts empty."""
+    """Check one queue. The rule applies only if it starts empty."""
     if initial:
         return Decision(inapplicable="the queue does not start empty")
     queue = match_puts_and_takes(calls, "queue", put="enqueue", take="dequeue")

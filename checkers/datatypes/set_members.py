@@ -3,7 +3,7 @@
     add x, remove x       true or false says whether the set changed; any other result reveals nothing
     contains x            true or false
 
-Elements are independent, so each is judged by itself (Horn and Kroening, FORTE 2015). An element is present during one
+Elements are independent, so each is checked by itself (Horn and Kroening, FORTE 2015). An element is present during one
 interval, from its add to its remove. Every call that found it present must touch that interval. So the interval starts
 no later than the first end of such a call, and lasts at least until the last start of one. A call that found the
 element absent is wrong if it lies entirely between these two moments:
@@ -45,7 +45,7 @@ Placement = tuple[int, int, int]
 
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Judge one set. The rule applies only if it starts empty."""
+    """Check one set. The rule applies only if it starts empty."""
     if initial:
         return Decision(inapplicable="the set does not start empty")
     elements: dict[Hashable, _ElementCalls] = {}
@@ -63,7 +63,7 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     placements: list[Placement] = []
     needs_search = False
     for element in elements.values():
-        outcome = element.judge()
+        outcome = element.check()
         if isinstance(outcome, Anomaly):
             return Decision(anomalies=[outcome])
         if outcome is None:
@@ -118,7 +118,7 @@ class _ElementCalls:
         else:
             self.needs_search = True
 
-    def judge(self) -> list[Placement] | Anomaly | None:
+    def check(self) -> list[Placement] | Anomaly | None:
         """Return a placement for each call, a violation, or None if the element needs the search."""
         if self.needs_search:
             return None
@@ -143,13 +143,13 @@ class _ElementCalls:
             # The element was never there, so each call can take effect as soon as it begins.
             return [(call.invoke, _BEFORE_ADD, call.invoke) for call in self.found_absent + blind_removes]
 
-        outcome = self._judge_added(add, remove)
+        outcome = self._check_added(add, remove)
         if blind_removes and isinstance(outcome, Anomaly):
             return None
         return outcome
 
-    def _judge_added(self, add: Call, remove: Call | None) -> list[Placement] | Anomaly:
-        """Judge an element that was added, assuming that an acknowledged remove found it."""
+    def _check_added(self, add: Call, remove: Call | None) -> list[Placement] | Anomaly:
+        """Check an element that was added, assuming that an acknowledged remove found it."""
         # Each of these calls shows that the element was present at some moment while the call was open.
         if remove is not None and remove.ok:
             proofs = [*self.found_present, remove, add]

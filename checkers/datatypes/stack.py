@@ -52,7 +52,7 @@ TimedCall = tuple[int, int]
 
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Judge one stack. The rule applies only if it starts empty."""
+    """Check one stack. The rule applies only if it starts empty."""
     if initial:
         return Decision(inapplicable="the stack does not start empty")
     stack = match_puts_and_takes(calls, "stack", put="push", take="pop")

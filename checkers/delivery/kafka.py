@@ -546,7 +546,7 @@ class _LogAnalysis:
                     positions.clear()
 
     def _advance(self, call: Call, steps: Any, positions: dict[str, ReaderPosition]) -> None:
-        """Move a reader through the records that it polled, and judge each jump."""
+        """Move a reader through the records that it polled, and check each jump."""
         for step in steps:
             if step[0] == "rebalance":
                 for key in step[1]:
@@ -561,7 +561,7 @@ class _LogAnalysis:
                         positions[key] = (offset, call)
 
     def _check_jump(self, call: Call, log: _KeyLog, position: ReaderPosition, offset: int, value: Any) -> None:
-        """Judge a reader that got this offset and value instead of the next message."""
+        """Check a reader that got this offset and value instead of the next message."""
         last_offset, previous = position
         prefix = "int-" if previous is call else ""  # Jepsen's mark for an anomaly within one operation
         start = f"had already reached offset {last_offset}"

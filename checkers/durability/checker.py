@@ -117,7 +117,7 @@ class Durability:
         if why_none:
             summary = "There is no final read of what was written."
             return Verdict(checker=name, answer="unknown", summary=summary, counts=finder.count(), reason=why_none)
-        return finder.judge(budget)
+        return finder.check(budget)
 
 
 class _KeyHistory:
@@ -181,7 +181,7 @@ class _KeyHistory:
 
 @dataclass
 class _LossFinder:
-    """Judges the keys of one history, whose final reads are invoked from event `start` on.
+    """Checks the keys of one history, whose final reads are invoked from event `start` on.
 
     Attributes:
         name: The name of the checker.
@@ -202,7 +202,7 @@ class _LossFinder:
     missed: list[MissedWrite] = field(default_factory=list)
     certificate: list[dict[str, Any]] = field(default_factory=list)
 
-    def judge(self, budget: Budget) -> Verdict:
+    def check(self, budget: Budget) -> Verdict:
         operations = self.history.operations
         initial = to_token(self.history.header.initial)
         were_reads_cut_short = any(op.f == READS_CUT for op in self.history.fault_events)
@@ -215,7 +215,7 @@ class _LossFinder:
             final_reads = [access for access in accesses if access.reads and access.invoke >= self.start]
             lost: set[int] = set()
             if final_reads:
-                lost = self._judge_key(operations.keys[code], key, final_reads)
+                lost = self._check_key(operations.keys[code], key, final_reads)
             else:
                 self.unread += len(key.writes)
                 if code in keys_tried_at_end or not were_reads_cut_short:
@@ -239,7 +239,7 @@ class _LossFinder:
             "unread_writes": self.unread,
         }
 
-    def _judge_key(self, name: Any, key: _KeyHistory, final_reads: Sequence[KeyAccess]) -> set[int]:
+    def _check_key(self, name: Any, key: _KeyHistory, final_reads: Sequence[KeyAccess]) -> set[int]:
         """Count the verified and the lost writes of a key. Returns the invocations of the lost ones."""
         sound_reads = key.drop_garbage(final_reads)
         is_garbled = not sound_reads

@@ -1,4 +1,4 @@
-"""Judges sets and counters for eventual consistency, and measures how long they took to converge.
+"""Checks sets and counters for eventual consistency, and measures how long they took to converge.
 
     add 1 → ok, read → [], final read at n1 → [1], final read at n2 → [1]         valid; the first read lagged
     add 1 → ok, read → [], final read at n1 → [1], final read at n2 → []          n2 did not converge
@@ -88,7 +88,7 @@ class Eventual:
         if not objects:
             analysis.inconclusive_reasons.append("the history has no adds or reads")
         for calls in objects:
-            analysis.judge_object(calls)
+            analysis.check_object(calls)
         if history.header.final_reads == "guessed":
             analysis.drop_uncertain_anomalies()
         if not analysis.final_reads:
@@ -133,7 +133,7 @@ class _ConvergenceAnalysis:
     acknowledged_count: int = 0
     repeated_s: float = 0.0
 
-    def judge_object(self, calls: Sequence[Call]) -> None:
+    def check_object(self, calls: Sequence[Call]) -> None:
         history = self.history
         adds = [call for call in calls if call.f != "read"]
         reads = [call for call in calls if call.f == "read" and call.ok]

@@ -35,7 +35,7 @@ class UnlistableSumsError(Exception):
 
 
 def find_anomalies(history: History, adds: Sequence[Call], final_reads: Sequence[Call]) -> Iterator[Anomaly]:
-    """Judge the final reads of one counter that succeeded. A read of null counts as 0.
+    """Check the final reads of one counter that succeeded. A read of null counts as 0.
 
     Raises:
         UnlistableSumsError: An amount is not a whole number, or there are more than SUMS_MAX possible sums.

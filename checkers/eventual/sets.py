@@ -27,7 +27,7 @@ from splitbrain.verdicts.verdict import Anomaly
 def find_anomalies(
     history: History, adds: Sequence[Call], reads: Sequence[Call], final_reads: Sequence[Call]
 ) -> Iterator[Anomaly]:
-    """Judge one set, with at most one anomaly of each kind per element.
+    """Check one set, with at most one anomaly of each kind per element.
 
     Args:
         adds: All adds, in order of invocation.

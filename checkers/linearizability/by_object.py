@@ -1,6 +1,6 @@
-"""Judges the objects of a history one by one, until the budget is spent.
+"""Checks the objects of a history one by one, until the budget is spent.
 
-    tally = judge_keys(history, LIST, rule, budget)
+    tally = check_keys(history, LIST, rule, budget)
     tally.build_verdict(...)
 
 Every object goes through a rule first. Those that the rule leaves open are then searched, the smallest first. The
@@ -31,20 +31,20 @@ from splitbrain.history import Header, History
 from splitbrain.verdicts.verdict import Anomaly
 
 Rule = Callable[[Sequence[Call]], Decision]
-"""Judges all calls on one object, including failed ones, in order of invocation."""
+"""Checks all calls on one object, including failed ones, in order of invocation."""
 
 
-def judge_keys(history: History, model: Model, rule: Rule, budget: Budget) -> ObjectTally:
-    """Judge each key as one object. Functions that the model lacks are ignored, but something must be left."""
+def check_keys(history: History, model: Model, rule: Rule, budget: Budget) -> ObjectTally:
+    """Check each key as one object. Functions that the model lacks are ignored, but something must be left."""
     calls_by_key = group_by_key(history, frozenset(model.fs))
     objects = [RecordedObject(calls[0].key, calls) for calls in calls_by_key.values()]
-    tally = judge_objects(objects, model, history.header, rule, budget)
+    tally = check_objects(objects, model, history.header, rule, budget)
     if not objects:
         tally.unknowable = f"no operation is {' or '.join(sorted(model.fs))}"
     return tally
 
 
-def judge_objects(
+def check_objects(
     objects: Sequence[RecordedObject], model: Model, header: Header, rule: Rule, budget: Budget
 ) -> ObjectTally:
     """Apply the rule to every object, and then search those that it leaves open.

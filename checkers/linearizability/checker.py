@@ -1,4 +1,4 @@
-"""Checks linearizability: judges each object of a history by the rules of its model if there are any, else by search.
+"""Checks linearizability: checks each object of a history by the rules of its model if there are any, else by search.
 
     Linearizability().check(history, Budget(seconds=60)).answer
 
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
 _INFO: Final = CheckerInfo(
     name="linearizability",
     per_key=True,
-    judges_prefixes=True,
+    checks_prefixes=True,
     polls_budget=True,
     cost="O(n log n) for unambiguous values; else search",
     source=(
@@ -83,14 +83,14 @@ class Linearizability:
 
     @gc_paused()  # searches allocate millions of small objects, and no cycles
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge every object.
+        """Check every object.
 
         Raises:
             HistoryError: the history has an operation that the model does not have.
         """
         wanted = self.model or history.header.model or "cas-register"
         if isinstance(wanted, str) and wanted in MODELS and not history.header.initial_unknown:
-            return self._build_verdict(history, _judge_registers(history, wanted, budget), budget)
+            return self._build_verdict(history, _check_registers(history, wanted, budget), budget)
         declared = _find_sequential_model(wanted)
         if declared is None:
             known = ", ".join(name for name in registry.names("models") if _find_sequential_model(name))
@@ -98,7 +98,7 @@ class Linearizability:
             reason = f"This checker knows the models {known}; the history is of a {name}."
             return Verdict(self.info.name, answer="unknown", summary=reason, reason=reason)
         declared = declared.choose_start(history.header)
-        verdict = self._build_verdict(history, _judge_model(history, declared, budget, self.may_search), budget)
+        verdict = self._build_verdict(history, _check_model(history, declared, budget, self.may_search), budget)
         if verdict.answer != "valid":
             return msgspec.structs.replace(verdict, kinds=declared.kinds)
         return msgspec.structs.replace(verdict, certificate={"model": declared.name, **verdict.certificate})
@@ -165,8 +165,8 @@ def _find_sequential_model(wanted: Model | str) -> Model | None:
 # ── registers ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _judge_registers(history: History, name: str, budget: Budget) -> Tally:
-    """Judge registers until all are decided or the time is up.
+def _check_registers(history: History, name: str, budget: Budget) -> Tally:
+    """Check registers until all are decided or the time is up.
 
     Raises:
         TimeIsUp: The time was up before the registers had been counted.
@@ -240,8 +240,8 @@ def _to_result(
 # ── any model ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _judge_model(history: History, declared: Model, budget: Budget, may_search: bool) -> Tally:
-    from splitbrain.checkers.linearizability.by_object import judge_objects
+def _check_model(history: History, declared: Model, budget: Budget, may_search: bool) -> Tally:
+    from splitbrain.checkers.linearizability.by_object import check_objects
     from splitbrain.checkers.linearizability.objects import split_into_objects
 
     def rule(calls: Sequence[Call]) -> Decision:
@@ -250,7 +250,7 @@ def _judge_model(history: History, declared: Model, budget: Budget, may_search: 
             return Decision(unknowable=f"{decision.inapplicable}, which takes a search")
         return decision
 
-    return judge_objects(split_into_objects(history, declared), declared, history.header, rule, budget)
+    return check_objects(split_into_objects(history, declared), declared, history.header, rule, budget)
 
 
 def _apply_fast_rule(declared: Model, header: Header, calls: Sequence[Call]) -> Decision:

@@ -1,6 +1,6 @@
 """The operations of a history as steps on registers, in columns of numbers.
 
-A history is linearizable exactly if the part of each object is (Herlihy and Wing, 1990), so every key is judged by
+A history is linearizable exactly if the part of each object is (Herlihy and Wing, 1990), so every key is checked by
 itself. Reads without an answer, and failures that reveal nothing about the state, are left out. Four kinds of steps
 remain:
 
@@ -39,7 +39,7 @@ NO_STEP: Final = -1
 NO_VALUE: Final = -1
 """In `expected` and `produced`: none. A READ that expects it can never be right."""
 MODELS: Final = (REGISTER.name, *REGISTER.synonyms)
-"""The names of the model whose histories are judged in columns."""
+"""The names of the model whose histories are checked in columns."""
 
 
 @dataclass(frozen=True)

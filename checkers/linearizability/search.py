@@ -13,7 +13,7 @@ The modules refer to the rules that keep searches short by these names:
     R2  earliest deadline first: of open steps that do the same, only the one with the earliest response is tried
     R3  indeterminate steps last: in one order, and only if they change the state
     R4  dominance: a configuration that used fewer indeterminate steps makes those that used more superfluous
-    R5  parts: every object is judged by itself, before any search (`checker`)
+    R5  parts: every object is checked by itself, before any search (`checker`)
     R6  cuts: where nothing is open, only the possible states matter. Objects are searched piece by piece between cuts
         (`segments`), and proofs of violations start at one (`frontier.Cuts`)
 

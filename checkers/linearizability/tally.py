@@ -31,7 +31,7 @@ Selection = Callable[[list[Anomaly]], tuple[Anomaly, ...]]
 
 
 class PerKeyChecker:
-    """The base of checkers that judge each key as one object. `splitbrain check` can divide their work by key."""
+    """The base of checkers that check each key as one object. `splitbrain check` can divide their work by key."""
 
     def divides(self, header: Header) -> bool:
         """Whether the keys of a history with this header are independent."""
@@ -48,7 +48,7 @@ def choose_summary(answer: Answer, *, invalid: str, valid: str) -> str:
     return summaries[answer]
 
 
-class JudgedObject(Protocol):
+class CheckedObject(Protocol):
     """A register, or an object of any other model."""
 
     @property
@@ -79,7 +79,7 @@ class Tally:
     total: int = -1
     orders: dict[int, dict[str, Any]] = field(default_factory=dict)
     broken: dict[int, tuple[Anomaly, ...]] = field(default_factory=dict)
-    undecided: dict[int, tuple[JudgedObject, int]] = field(default_factory=dict)
+    undecided: dict[int, tuple[CheckedObject, int]] = field(default_factory=dict)
     searched: int = 0
     unknowable: str = ""
 
@@ -110,7 +110,7 @@ class Tally:
     def _is_incomplete(self) -> bool:
         return self.decided < self.total or (self.total == 0 and bool(self.unknowable))
 
-    def record(self, number: int, target: JudgedObject, result: ObjectResult) -> None:
+    def record(self, number: int, target: CheckedObject, result: ObjectResult) -> None:
         """Record the result for an object, replacing an earlier one."""
         if isinstance(result, Undecided):
             self.undecided[number] = (target, result.until)
@@ -121,7 +121,7 @@ class Tally:
             self.broken[number] = result
         self.undecided.pop(number, None)
 
-    def watch(self, target: JudgedObject, budget: Budget) -> Callable[[], bool]:
+    def watch(self, target: CheckedObject, budget: Budget) -> Callable[[], bool]:
         """Build the `spent` function for a search. It also reports progress now and then."""
         done = f"{self.decided} of {self.decided + len(self.undecided)} keys decided"
         budget.report(f"{done}, searching {describe_key(target.key)} ({len(target)} operations)")
@@ -180,7 +180,7 @@ class Tally:
         return f"{cause}: {self.decided} of {self.total} keys were decided; not {listed}."
 
 
-def _describe_undecided(target: JudgedObject, until: int) -> str:
+def _describe_undecided(target: CheckedObject, until: int) -> str:
     proven = f", an order of what happened before event {until} was found" if until else ""
     operations = f"{len(target)} operations, {target.indeterminate} of them indeterminate"
     return f"{describe_key(target.key)} ({operations}{proven})"

@@ -36,7 +36,7 @@ __all__ = [
 ]
 
 _BUILT_IN_MODULES: Final = ("registers", "transactions", "collections", "locks", "delivery")
-"""These are tried first, one by one, because scanning entry points takes as long as judging a small history."""
+"""These are tried first, one by one, because scanning entry points takes as long as checking a small history."""
 
 
 def is_model(name: str) -> bool:

@@ -1,7 +1,7 @@
 """Models of collections and counters.
 
-The elements of a `set` are independent, so it is judged element by element. A `set-full` or a `list` is read as a whole
-and is one object. The other sets and counters allow reads to lag, so they have no sequential specification.
+The elements of a `set` are independent, so it is checked element by element. A `set-full` or a `list` is read as a
+whole and is one object. The other sets and counters allow reads to lag, so they have no sequential specification.
 """
 
 from __future__ import annotations
@@ -116,7 +116,7 @@ def _step_set(present: bool, call: Call) -> Any:
 
 
 def _choose_set_checkers(header: Header, functions: Collection[str]) -> list[Checker]:
-    """A set that only grows, and is read as a whole, is judged as a `set-full`."""
+    """A set that only grows, and is read as a whole, is checked as a `set-full`."""
     if set(functions) <= {"add", "read"}:
         return [create_checker("datatypes:SetFull")]
     return [create_linearizability(header)]
@@ -217,7 +217,7 @@ SET_FINAL: Final = Model(
     name="set-final",
     fs=SET_FULL.fs,
     checkers=import_checkers("datatypes.final_set:FinalSet"),
-    summary="a growing set of which only the final reads, or else the last one, are judged: add, read",
+    summary="a growing set of which only the final reads, or else the last one, are checked: add, read",
     begins_empty=True,
     has_stateless_processes=True,
 )

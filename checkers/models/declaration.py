@@ -81,7 +81,7 @@ CheckerChoice = Callable[[Header, Collection[str]], Sequence[Checker]]
 
 @dataclass(frozen=True)
 class Model:
-    """One kind of object: what its operations mean, and how its histories are judged.
+    """One kind of object: what its operations mean, and how its histories are checked.
 
     `name`, `fs` and `step` define the object, together with `initial`. `key`, `is_read_only`, `removes`, `canonicalize`
     and `fast_rule` only make checks faster, and must be right: a wrong one can hide a violation or report a false one.
@@ -112,7 +112,7 @@ class Model:
         canonicalize: Given all calls on an object, returns a function that maps each state to a representative which
             none of these calls can distinguish from it. For a log, all states that begin no result of a read can become
             one, as no read can ever match them. Fewer states make a smaller search.
-        explain_undecidable: Given the initial state and all calls on an object, returns why no checker can judge it, or
+        explain_undecidable: Given the initial state and all calls on an object, returns why no checker can check it, or
             "". The sum of 0.1 and 0.2, for example, depends on how the system rounds.
         fast_rule: Given all calls on an object as they were recorded, failed ones too, and the header's `initial`,
             returns a `Decision`. The checker `linearizability` searches only where this does not apply.
@@ -122,7 +122,7 @@ class Model:
         summary: One line for `splitbrain list models`.
         cost, source: The running time of a check, and where its algorithm comes from; "" for its first checker's.
         synonyms: Other names for the same model, as other tools call it. Register it under each of them.
-        is_transactional: Whether its operations are transactions, which `--check` may judge at any isolation level.
+        is_transactional: Whether its operations are transactions, which `--check` may check at any isolation level.
         levels: The isolation levels of a model that has only a few, the strongest first. Its checkers know them by
             these names only.
         begins_empty: Whether its checkers assume an empty initial state, so that `--initial` is refused.
@@ -131,7 +131,7 @@ class Model:
         begins_full: Whether its objects hold data from the beginning, as a bank does.
         has_stateless_processes: Whether no process holds anything between its operations, such as a stream or a lock.
             Then a history with many equal times can be proven wrong without trying every order of them.
-        from_unknown: The same model with an `initial` that stands for any state, if it has such a form. It judges a
+        from_unknown: The same model with an `initial` that stands for any state, if it has such a form. It checks a
             history whose header says `initial_unknown`.
     """
 
@@ -165,7 +165,7 @@ class Model:
 
     def __post_init__(self) -> None:
         if not self.is_sequential and self.checkers is None:
-            raise ValueError(f"nothing can judge the model {self.name}: give it a step, or checkers")
+            raise ValueError(f"nothing can check the model {self.name}: give it a step, or checkers")
 
     @property
     def is_sequential(self) -> bool:

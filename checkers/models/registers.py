@@ -1,6 +1,6 @@
 """Models of registers and of key-value strings.
 
-The linearizability checker judges a `register` in columns, by rules of its own. The model defines the same behaviour,
+The linearizability checker checks a `register` in columns, by rules of its own. The model defines the same behaviour,
 and tests compare the two.
 """
 
@@ -146,7 +146,7 @@ SESSION: Final = Model(
     name="session",
     fs=REGISTER.fs,
     checkers=import_checkers("sessions:Sessions"),
-    summary="one value by key, judged for the four session guarantees (--sessions): read, write, cas",
+    summary="one value by key, checked for the four session guarantees (--sessions): read, write, cas",
     has_stateless_processes=True,
 )
 

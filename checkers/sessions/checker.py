@@ -70,7 +70,7 @@ _INFO: Final = CheckerInfo(
     needs_real_time=False,
     needs_unique_writes=True,
     polls_budget=True,
-    judges_prefixes=True,
+    checks_prefixes=True,
     models=REGISTER_MODELS,
     cost="O(n log n) for most histories; else O(n s)",
     source="Terry et al., PDIS 1994; AWDIT, PLDI 2025",
@@ -97,11 +97,11 @@ class Sessions:
     def check(self, history: History, budget: Budget) -> Verdict:
         trace = build_trace(history)
         rules = Rules.of(self.guarantees, self.definition.known_by(history.header))
-        return _SessionJudge(self.info, trace, rules, budget.spent).verdict()
+        return _SessionCheck(self.info, trace, rules, budget.spent).verdict()
 
 
 def _describe_one_guarantee(name: str, source: str) -> CheckerInfo:
-    """Return the info of a checker that judges only the guarantee `name`."""
+    """Return the info of a checker that checks only the guarantee `name`."""
     return dataclasses.replace(_INFO, name=name, guarantees=(name,), cost="O(n); by values O(n s)", source=source)
 
 
@@ -195,7 +195,7 @@ class Causal:
     def check(self, history: History, budget: Budget) -> Verdict:
         # Versions show which write a read returned, but guarantee no order.
         trace = build_trace(history).without_versions()
-        return _CausalJudge(self.info, trace, Rules.of(GUARANTEES, CONVERGENT), budget.spent).verdict()
+        return _CausalCheck(self.info, trace, Rules.of(GUARANTEES, CONVERGENT), budget.spent).verdict()
 
 
 def merge_session_checkers(checkers: Sequence[Checker]) -> list[Checker]:
@@ -208,8 +208,8 @@ def merge_session_checkers(checkers: Sequence[Checker]) -> list[Checker]:
     return [together, *(checker for checker in checkers if checker not in singles)]
 
 
-class _SessionJudge:
-    """Judges one history under one set of rules."""
+class _SessionCheck:
+    """Checks one history under one set of rules."""
 
     def __init__(self, info: CheckerInfo, trace: ReadTrace, rules: Rules, spent: Spent) -> None:
         self.info = info
@@ -232,7 +232,7 @@ class _SessionJudge:
         except TimeIsUp:
             if not trace.impossible:
                 raise
-            # An impossible read is a violation, however little else was judged.
+            # An impossible read is a violation, however little else was checked.
             findings = Findings()
             certificate = {}
         self.counts["obliged_reads"] = findings.obliged
@@ -241,8 +241,8 @@ class _SessionJudge:
                 return self._invalid_verdict(findings)
         if findings.why_inconclusive or len(trace.ambiguous):
             why = findings.why_inconclusive or _describe_ambiguous_reads(trace)
-            reason = f"judged by {self.rules.definition}, {why}"
-            return self._verdict("unknown", "Not every read could be judged.", reason=reason)
+            reason = f"checked by {self.rules.definition}, {why}"
+            return self._verdict("unknown", "Not every read could be checked.", reason=reason)
         summary = self._describe_valid(findings.obliged)
         caveat = ""
         if RYW not in self.rules and MR not in self.rules:  # only these two oblige a read to see a write
@@ -251,12 +251,12 @@ class _SessionJudge:
         return self._verdict("valid", summary, certificate=certificate, caveat=caveat)
 
     def _decide(self) -> tuple[Findings, dict[str, Any]]:
-        return judge(self.trace, self.rules, self.spent)
+        return check(self.trace, self.rules, self.spent)
 
     def _describe_valid(self, obliged: int) -> str:
         order = str(self.rules.definition)
         if not obliged:
-            return f"No violation, but no read had to see an earlier write; judged by {order}."
+            return f"No violation, but no read had to see an earlier write; checked by {order}."
         return f"{order[0].upper()}{order[1:]} explains all {obliged:,} reads that had to see an earlier write."
 
     def _verdict(
@@ -266,7 +266,7 @@ class _SessionJudge:
         if parts is None:
             parts = tuple(build_part_verdict(name, answer, summary=summary, reason=reason) for name in self.part_names)
         of_parts = answers_by_guarantee(parts)
-        guarantees = {name: of_parts.get(name, answer) for name in self.info.judged}
+        guarantees = {name: of_parts.get(name, answer) for name in self.info.checked}
         return Verdict(
             self.info.name,
             answer,
@@ -295,7 +295,7 @@ class _SessionJudge:
             for name, number in counts.items()
         ]
         reads = format_count(self.counts["reads"], "read")
-        summary = f"Judged by {self.rules.definition}: {', '.join(violations)} in {reads}."
+        summary = f"Checked by {self.rules.definition}: {', '.join(violations)} in {reads}."
         if not self.part_names:
             verdict = self._merge_parts(summary, list(broken.values()))
         else:
@@ -352,7 +352,7 @@ class _SessionJudge:
                 summary = f"Violated in combination with {others}; no violation of it alone was found."
                 yield build_part_verdict(name, "invalid", summary=summary)
             else:
-                yield build_part_verdict(name, "valid", summary=f"It held; judged by {self.rules.definition}.")
+                yield build_part_verdict(name, "valid", summary=f"It held; checked by {self.rules.definition}.")
 
     def _find_minimal_violations(self, findings: Findings) -> dict[Rules, Findings]:
         """The findings for each of the smallest violated sets of guarantees."""
@@ -366,7 +366,7 @@ class _SessionJudge:
                 if self.spent():
                     return {self.rules: findings}
                 try:
-                    wrong, _ = judge(self.trace, rules, self.spent)
+                    wrong, _ = check(self.trace, rules, self.spent)
                 except TimeIsUp:
                     return {self.rules: findings}
                 if wrong:
@@ -387,8 +387,8 @@ class _SessionJudge:
         return stale
 
 
-class _CausalJudge(_SessionJudge):
-    """Judges one history for causal consistency alone."""
+class _CausalCheck(_SessionCheck):
+    """Checks one history for causal consistency alone."""
 
     def __init__(self, info: CheckerInfo, trace: ReadTrace, rules: Rules, spent: Spent) -> None:
         super().__init__(info, trace, rules, spent)
@@ -423,7 +423,7 @@ class _CausalJudge(_SessionJudge):
         return self._merge_parts(summary, parts)
 
 
-def judge(trace: ReadTrace, rules: Rules, spent: Spent) -> tuple[Findings, dict[str, Any]]:
+def check(trace: ReadTrace, rules: Rules, spent: Spent) -> tuple[Findings, dict[str, Any]]:
     """Decide whether some order of the writes explains every read.
 
     The fast path tries one likely order, and looks for reads that are stale by what their own session did. On 50,000
@@ -440,7 +440,7 @@ def judge(trace: ReadTrace, rules: Rules, spent: Spent) -> tuple[Findings, dict[
         stale = likely_order.find_stale_reads(trace, rules)
         if len(stale):
             return Findings(stale=stale.tolist()), certificate
-        findings = exact.judge(trace, rules, spent)
+        findings = exact.check(trace, rules, spent)
     elif has_versions:
         return Findings(obliged=obliged), certificate | {"by": "versions"}
     else:

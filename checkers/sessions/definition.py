@@ -43,7 +43,7 @@ class Definition:
         order: "real-time": all sessions agree on one order, and a write that ended before another began comes first, as
             with a single leader. "convergent": all sessions agree on one order. "weak": each session may see the writes
             in an order of its own.
-        per_key: Judge each key separately, ignoring what a session did on other keys.
+        per_key: Check each key separately, ignoring what a session did on other keys.
     """
 
     order: Literal["real-time", "convergent", "weak"] = "real-time"

@@ -42,7 +42,7 @@ TIME_OVER: Final = "the time ran out before every read was looked at."
 
 @dataclass
 class Findings:
-    """The result of judging; true if there is a violation.
+    """The result of checking; true if there is a violation.
 
     Attributes:
         stale: Reads that returned a write although they had to see a later one.
@@ -256,7 +256,7 @@ class _VectorClocks:
 # ── what that means for the order of writes ──────────────────────────────────────────────────────────────────────────
 
 
-def judge(trace: ReadTrace, rules: Rules, spent: Callable[[], bool]) -> Findings:
+def check(trace: ReadTrace, rules: Rules, spent: Callable[[], bool]) -> Findings:
     """Decide whether some order of the writes explains every read. Gives up when `spent` returns True."""
     findings = Findings()
     clocks = _VectorClocks(trace, rules)
@@ -311,7 +311,7 @@ def find_overwritten_reads(trace: ReadTrace, rules: Rules, spent: Callable[[], b
     return findings
 
 
-class _JudgedReads(NamedTuple):
+class _CheckedReads(NamedTuple):
     """The reads of a block that are certainly stale, how many had to see a write, and conditions for the others."""
 
     stale: Column
@@ -347,8 +347,8 @@ class _Obligations:
         after_last_invoke = int(trace.invoke.max()) + 1  # as good as NEVER, which would overflow
         self.last_response = self.lists.running_max(np.minimum(trace.response, after_last_invoke))
 
-    def of_block(self, reads: Column, views: Clock) -> _JudgedReads:
-        """Judge some reads, given a clock for each."""
+    def of_block(self, reads: Column, views: Clock) -> _CheckedReads:
+        """Check some reads, given a clock for each."""
         trace = self.trace
         read, start, stop = self._visible_prefixes(reads, views)
         source = trace.source[read]
@@ -361,7 +361,7 @@ class _Obligations:
             follows_from_real_time = self.last_response[last] < trace.invoke[source]
             is_needed = ~is_stale & ~follows_from_real_time
         conditions = OrderConditions(rule="sees", lists=self.lists, after=source, start=start, stop=stop, read=read)
-        return _JudgedReads(
+        return _CheckedReads(
             stale=np.unique(read[is_stale]),
             obliged=len(np.unique(read)),
             conditions=conditions.only(is_needed),

@@ -17,7 +17,7 @@ Visited states are remembered, up to STATES_BYTES_MAX.
 Cost: O(n log n) if a guess is right. Saturation is polynomial, and the search exponential in the number of timelines.
 Sources: Gibbons & Korach (SIAM J. Comput. 1997); saturation as in Biswas & Enea (OOPSLA 2019) and Zennou et al.
 (CAV 2019).
-Limits: keys cannot be judged one by one, as the property is not local.
+Limits: keys cannot be checked one by one, as the property is not local.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class Sequential:
         operations = history.operations
         unsupported = {operations.fs[code] for code in set(operations.f.tolist())} - {"read", "write", "cas"}
         if unsupported:
-            reason = f"it judges reads, writes and cas, and the history also has {', '.join(map(str, unsupported))}."
+            reason = f"it checks reads, writes and cas, and the history also has {', '.join(map(str, unsupported))}."
             return Verdict(self.info.name, "unknown", "Nothing could be decided.", reason=reason)
         moves = Moves(history)
         counts = {"operations": len(moves.moves), "sessions": len(moves.timelines_of)}

@@ -74,12 +74,12 @@ class Token:
     verify = staticmethod(verify_token)
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        return _TokenJudge(history).verdict(self.info.name)
+        return _TokenCheck(history).verdict(self.info.name)
 
 
 @dataclass
-class _TokenJudge:
-    """Judges one history."""
+class _TokenCheck:
+    """Checks one history."""
 
     history: History
     writes: dict[Any, dict[Version, int]] = field(default_factory=dict)  # per key: version → invocation that shows it
@@ -89,7 +89,7 @@ class _TokenJudge:
     answered: int = 0  # reads with an applied version
 
     def verdict(self, name: str) -> Verdict:
-        """Judge every read that reports an applied version."""
+        """Check every read that reports an applied version."""
         reads = self._collect_reads()
         ordered = {key: sorted(versions) for key, versions in self.writes.items()}
         for invoke, read in with_checkpoints(reads):
@@ -102,7 +102,7 @@ class _TokenJudge:
         }
         if not self.carried:
             reason = "no read carried a token that its node answered, so nothing was guaranteed."
-            return Verdict(name, "unknown", "Tokens could not be judged.", counts=counts, reason=reason)
+            return Verdict(name, "unknown", "Tokens could not be checked.", counts=counts, reason=reason)
         if self.anomalies:
             summary = f"{len(self.anomalies):,} reads were not what their token or their node guaranteed."
             return with_anomalies(Verdict(name, "invalid", summary, counts=counts), self.anomalies)

@@ -27,7 +27,7 @@ Column = NDArray[np.int64]
 
 
 @dataclass(frozen=True)
-class ReadsToJudge:
+class ReadsToCheck:
     """Reads, as int64 columns of shape (reads,).
 
     Operation 4, which began at event 9 and read version 2 of key 0, has row=4, key=0, rank=2 and began=9.
@@ -41,7 +41,7 @@ class ReadsToJudge:
 
 @dataclass(frozen=True)
 class FinishedWrites:
-    """Writes, as int64 columns of shape (writes,), like `ReadsToJudge`.
+    """Writes, as int64 columns of shape (writes,), like `ReadsToCheck`.
 
     `ended` is the event that completed a write. For an indeterminate one, it is the end of the first read of its value.
     """
@@ -65,7 +65,7 @@ class MissedCounts:
     newest: Column
 
 
-def count_missed(reads: ReadsToJudge, writes: FinishedWrites) -> MissedCounts:
+def count_missed(reads: ReadsToCheck, writes: FinishedWrites) -> MissedCounts:
     """Count the writes that each read missed."""
     read_count = len(reads.row)
     write_count = len(writes.row)

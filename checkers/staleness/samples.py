@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.sessions.trace import NOTHING, UNKNOWN, Column, ReadTrace, build_trace
-from splitbrain.checkers.staleness.missed import FinishedWrites, MissedCounts, ReadsToJudge, count_missed
+from splitbrain.checkers.staleness.missed import FinishedWrites, MissedCounts, ReadsToCheck, count_missed
 from splitbrain.checkers.staleness.zones import FOREVER, KeyOperations
 from splitbrain.history import History
 from splitbrain.history.operations import NEVER
@@ -44,7 +44,7 @@ class Samples:
         unversioned: The keys that have neither versions nor ambiguous reads, by their code.
     """
 
-    reads: ReadsToJudge
+    reads: ReadsToCheck
     writes: FinishedWrites
     missed: MissedCounts
     is_exact: NDArray[np.bool_]
@@ -69,7 +69,7 @@ def collect_samples(history: History) -> Samples:
     value_rank = np.append(value_rank, NOTHING)  # the source of the initial value is -1, which picks this entry
 
     traced = np.flatnonzero(trace.source != UNKNOWN)
-    reads = ReadsToJudge(
+    reads = ReadsToCheck(
         row=trace.row[traced], key=trace.key[traced], rank=value_rank[trace.source[traced]], began=trace.invoke[traced]
     )
     finished = trace.writes[ended[trace.writes] != NEVER]

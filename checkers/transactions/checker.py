@@ -42,11 +42,11 @@ from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
 from splitbrain.checkers.transactions.kinds import KINDS
 from splitbrain.checkers.transactions.missing_appends import find_missing_appends
 from splitbrain.checkers.transactions.phantoms import allow_phantoms
-from splitbrain.checkers.transactions.registers import RegisterJudge
-from splitbrain.checkers.transactions.strong import StrongJudge, StrongResult
+from splitbrain.checkers.transactions.registers import RegisterCheck
+from splitbrain.checkers.transactions.strong import StrongCheck, StrongResult
 from splitbrain.checkers.transactions.table import Ints, TransactionTable, tabulate_history
 from splitbrain.checkers.transactions.uncommitted import UncommittedOrder
-from splitbrain.checkers.transactions.weak import CYCLES_MAX, WeakJudge, WeakResult
+from splitbrain.checkers.transactions.weak import CYCLES_MAX, WeakCheck, WeakResult
 from splitbrain.checkers.transactions.window import TransactionWindow
 from splitbrain.checkers.transactions.witness import WitnessShrinker
 from splitbrain.checkers.transactions.witness_wording import WitnessWriter
@@ -77,15 +77,15 @@ TRANSACTIONS: Final = "transactions"
 """The guarantee that transactions keep the level that was asked for."""
 TIME_IS_UP: Final = "the time ran out before an order was found or ruled out"
 UNCONDITIONAL_RULES: Final = frozenset({"lost-start", "internal", "garbage-read", "G1a", "incompatible-order"})
-"""Rules that apply even if the history cannot be judged as a whole."""
+"""Rules that apply even if the history cannot be checked as a whole."""
 VALUE_RULES: Final = frozenset({"internal", "garbage-read", "stray-row", "G1a", "non-repeatable-read"})
 """Rules for registers that don't depend on which transaction wrote a repeated value."""
 WITNESS_SHARE: Final = 0.3
 """The share of the remaining time that is spent on shrinking a witness."""
 WEAKER_MAX: Final = 20_000
-"""After a violation, weaker levels are judged too if the history has at most this many transactions."""
+"""After a violation, weaker levels are checked too if the history has at most this many transactions."""
 WEAKER_WITH_REPEATS_MAX: Final = 300
-"""The same for a history that `registers` has to judge, where each level needs a search."""
+"""The same for a history that `registers` has to check, where each level needs a search."""
 WEAKER_CAUSAL_MAX: Final = 2_000
 """The same for causal consistency without sessions, whose clocks grow with the square of the transactions."""
 WEAKER_SEARCH_S: Final = 5.0
@@ -136,12 +136,12 @@ class Transactions:
         level = self.choose_level(history.header)
         with gc_paused():
             table = history.table if isinstance(history, LongHistory) else tabulate_history(history)
-            verdict = _IsolationJudge(self.info.name, history.header, table, level, budget).reach_verdict()
+            verdict = _IsolationCheck(self.info.name, history.header, table, level, budget).reach_verdict()
             if verdict.answer != "valid" or not (level.allows_phantoms and table.scans):
                 return verdict
-            # That judged only the rows that scans returned. What they did not return must still be read committed.
+            # That checked only the rows that scans returned. What they did not return must still be read committed.
             committed = list_broken_levels(COMMITTED, level.order)[0]
-            with_absences = _IsolationJudge(self.info.name, history.header, table, committed, budget).reach_verdict()
+            with_absences = _IsolationCheck(self.info.name, history.header, table, committed, budget).reach_verdict()
             return verdict if with_absences.answer == "valid" else with_absences
 
     def choose_level(self, header: Header) -> Level:
@@ -169,8 +169,8 @@ class _LevelResult:
     why_not: str = ""
 
 
-class _IsolationJudge:
-    """Judges one history at the requested level, and after a violation at the weaker ones too."""
+class _IsolationCheck:
+    """Checks one history at the requested level, and after a violation at the weaker ones too."""
 
     def __init__(self, name: str, header: Header, table: TransactionTable, level: Level, budget: Budget) -> None:
         if level.allows_phantoms and table.scans:
@@ -183,11 +183,11 @@ class _IsolationJudge:
         self.has_real_time = header.order != "session"
         self.facts = Facts(table, header.initial)
         self.writer = AnomalyWriter(self.facts, has_real_time=header.order != "session")
-        self.registers = RegisterJudge(self.facts, self.has_real_time, budget)
+        self.registers = RegisterCheck(self.facts, self.has_real_time, budget)
 
     @cached_property
-    def strong(self) -> StrongJudge:
-        return StrongJudge(self.facts, self.has_real_time, self.budget.spent)
+    def strong(self) -> StrongCheck:
+        return StrongCheck(self.facts, self.has_real_time, self.budget.spent)
 
     @cached_property
     def uncommitted(self) -> UncommittedOrder:
@@ -240,13 +240,13 @@ class _IsolationJudge:
             return
         is_already_broken = self.facts.repeats and result.anomalies
         if not is_already_broken:
-            searched = self._judge(self.level)
+            searched = self._check(self.level)
             result.anomalies += searched.anomalies
             result.broken += searched.broken
             result.certificate = searched.certificate
             result.why_not = searched.why_not  # set last: if time runs out earlier, the verdict must not be "valid"
         if result.anomalies:
-            self._judge_weaker_levels(result)
+            self._check_weaker_levels(result)
 
     # ── the verdict ──────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -328,41 +328,41 @@ class _IsolationJudge:
 
     # ── one level ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _judge(self, level: Level) -> _LevelResult:
+    def _check(self, level: Level) -> _LevelResult:
         """Search for an order at one level. `Facts` has already checked single reads."""
         if level.order < REAL_TIME or self.has_real_time:
-            return self._judge_checkable(level)
+            return self._check_checkable(level)
         # Without real time, session order can still show that the level is broken, but not that it holds.
-        result = self._judge_checkable(Level(level.name, level.strength, SESSION))
+        result = self._check_checkable(Level(level.name, level.strength, SESSION))
         if not result.anomalies and not result.why_not:
-            result.why_not = f"nothing is known of real time; judged by session order alone, {level.name} holds"
+            result.why_not = f"nothing is known of real time; checked by session order alone, {level.name} holds"
         return result
 
-    def _judge_checkable(self, level: Level) -> _LevelResult:
+    def _check_checkable(self, level: Level) -> _LevelResult:
         """Choose the algorithm for a level whose order the history records."""
         facts = self.facts
         if level.strength == UNCOMMITTED:
-            return self._judge_uncommitted(level)
+            return self._check_uncommitted(level)
         if facts.repeats:
-            return self._judge_registers(level)
+            return self._check_registers(level)
         if level.strength == COMMITTED:
-            return self._judge_graph(build_committed_graph(facts, self.strong.weak_edges), level)
+            return self._check_graph(build_committed_graph(facts, self.strong.weak_edges), level)
 
-        result = self._judge_weak(level) if level.strength <= CAUSAL else self._judge_strong(level)
+        result = self._check_weak(level) if level.strength <= CAUSAL else self._check_strong(level)
         has_wrong_reads = any(finding.strength <= level.strength for finding in facts.findings)
         if result.why_not and not (facts.is_list.any() or has_wrong_reads or self.budget.spent()):
-            return self._judge_registers(level)  # it takes unique values too, and scales further
+            return self._check_registers(level)  # it takes unique values too, and scales further
         return result
 
-    def _judge_uncommitted(self, level: Level) -> _LevelResult:
-        result = self._judge_graph(self.uncommitted.graph, level)
+    def _check_uncommitted(self, level: Level) -> _LevelResult:
+        result = self._check_graph(self.uncommitted.graph, level)
         for finding in self.uncommitted.findings:
             result.anomalies.append(self.writer.report_finding(finding, self._name_guarantee(UNCOMMITTED, NO_ORDER)))
             result.broken += LEVELS
         return result
 
-    def _judge_graph(self, graph: DependencyGraph, level: Level) -> _LevelResult:
-        """Judge a level that forbids every cycle of a graph, and nothing else."""
+    def _check_graph(self, graph: DependencyGraph, level: Level) -> _LevelResult:
+        """Check a level that forbids every cycle of a graph, and nothing else."""
         commits, components = graph.sort(level.order)
         if commits is None:
             return self._report_cycles(graph.find_cycles(components, level))
@@ -375,16 +375,16 @@ class _IsolationJudge:
         serial, _ = self.strong.graph.sort(order)
         return serial
 
-    def _judge_weak(self, level: Level) -> _LevelResult:
+    def _check_weak(self, level: Level) -> _LevelResult:
         serial = self._find_serial_order(level.order)
         if serial is not None:
             return self._certify(order=self._list_invocations(serial))
         weak = WeakResult()
         if level.strength == CAUSAL and level.order == NO_ORDER:
             # An order with sessions proves this level too, and needs far smaller clocks.
-            weak = WeakJudge(self.facts, self.strong.weak_edges, replace(level, order=SESSION)).judge()
+            weak = WeakCheck(self.facts, self.strong.weak_edges, replace(level, order=SESSION)).check()
         if weak.order is None:
-            weak = WeakJudge(self.facts, self.strong.weak_edges, level).judge()
+            weak = WeakCheck(self.facts, self.strong.weak_edges, level).check()
         if weak.order is not None:
             return self._certify(commits=self._list_invocations(weak.order))
 
@@ -396,8 +396,8 @@ class _IsolationJudge:
             result.broken += list_broken_levels(level.strength, level.order)
         return result
 
-    def _judge_strong(self, level: Level) -> _LevelResult:
-        strong = self.strong.judge(level)
+    def _check_strong(self, level: Level) -> _LevelResult:
+        strong = self.strong.check(level)
         if strong.serial is not None:
             return self._certify(order=self._list_invocations(strong.serial))
         if strong.pairs is not None:
@@ -431,9 +431,9 @@ class _IsolationJudge:
             result.broken += list_broken_levels(strength, cycle.order)
         return result
 
-    def _judge_registers(self, level: Level) -> _LevelResult:
-        """Judge registers by their possible writers, and shrink a violation to a witness."""
-        searched = self.registers.judge(level)
+    def _check_registers(self, level: Level) -> _LevelResult:
+        """Check registers by their possible writers, and shrink a violation to a witness."""
+        searched = self.registers.check(level)
         if searched.why_not:
             return _LevelResult(why_not=searched.why_not)
         if searched.blamed is None:
@@ -461,8 +461,8 @@ class _IsolationJudge:
 
     # ── weaker levels ────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _judge_weaker_levels(self, result: _LevelResult) -> None:
-        """Judge the weaker levels too, to find the weakest ones that are broken."""
+    def _check_weaker_levels(self, result: _LevelResult) -> None:
+        """Check the weaker levels too, to find the weakest ones that are broken."""
         needs_search = self.facts.repeats or self.registers.results
         txns_max = WEAKER_WITH_REPEATS_MAX if needs_search else WEAKER_MAX
         self.registers.budget = Budget(min(WEAKER_SEARCH_S, self.budget.left_s()), self.budget.now_ns)
@@ -471,10 +471,10 @@ class _IsolationJudge:
         serial_levels = [level for level in LEVELS if level.strength == SERIAL and level.order < REAL_TIME]
         kept = [level for level in serial_levels if self._find_serial_order(level.order) is not None]
         for strength in range(self.level.strength + 1):
-            self._judge_variants(strength, kept, result)
+            self._check_variants(strength, kept, result)
 
-    def _judge_variants(self, strength: int, kept: list[Level], result: _LevelResult) -> None:
-        """Judge the levels of one strength, which differ in the order that they keep. Report the weakest broken one."""
+    def _check_variants(self, strength: int, kept: list[Level], result: _LevelResult) -> None:
+        """Check the levels of one strength, which differ in the order that they keep. Report the weakest broken one."""
         variants = [level for level in LEVELS if level.strength == strength and self.level.implies(level)]
         weakest_broken = _LevelResult()
         try:
@@ -483,7 +483,7 @@ class _IsolationJudge:
                 is_kept = any(other.implies(level) for other in kept)
                 if is_broken or is_kept or self._is_too_costly(level):
                     continue
-                searched = self._judge(level)
+                searched = self._check(level)
                 if not searched.anomalies:
                     break  # the variants with less order have none either
                 weakest_broken = searched

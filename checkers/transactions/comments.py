@@ -40,7 +40,7 @@ class Comments:
     verify = staticmethod(verify_comments)
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge every read. Keys are ignored, because a read lists the ids of all keys."""
+        """Check every read. Keys are ignored, because a read lists the ids of all keys."""
         writes: dict[Hashable, Call] = {}  # by id
         reads: list[Call] = []
         why_inconclusive = ""

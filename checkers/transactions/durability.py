@@ -9,7 +9,7 @@ A follower may be stale. So an append is lost only if every node that serves fin
 
 Cost: one pass over the steps and the elements of the final reads.
 
-Limits: registers are not judged. A system that is still catching up on all nodes looks like one that lost appends.
+Limits: registers are not checked. A system that is still catching up on all nodes looks like one that lost appends.
 """
 
 from __future__ import annotations

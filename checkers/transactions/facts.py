@@ -74,7 +74,7 @@ class StepAnomaly(NamedTuple):
 
     @property
     def strength(self) -> int:
-        """The strength of the weakest level that certainly forbids it. `uncommitted` judges lists more closely."""
+        """The strength of the weakest level that certainly forbids it. `uncommitted` checks lists more closely."""
         return STRENGTHS[self.rule]
 
 
@@ -187,7 +187,7 @@ class Facts:
         initial: The initial state, as in the header.
         findings: Up to FINDINGS_MAX anomalies of each rule. `counts` has the number for each rule.
         unlisted: By rule, the invocation index of the reader of each further anomaly.
-        why_not: Why the history cannot be judged, or "".
+        why_not: Why the history cannot be checked, or "".
         repeats: Whether some read of a register may have several possible writers.
         has_invalid_initial: Whether a key that is appended to starts as neither a list nor null.
         initial_code: (keys,), the code of each key's initial value.
@@ -370,7 +370,7 @@ class Facts:
     def _detect_ambiguous_reads(self) -> None:
         """Set `repeats` if a read returned a value that was written twice, or an initial value that was written again.
 
-        `possible_writers` handles that for registers. A history with lists cannot be judged then.
+        `possible_writers` handles that for registers. A history with lists cannot be checked then.
         """
         table = self.table
         has_lists = self.is_list.any()

@@ -1,4 +1,4 @@
-"""Removes the reads that repeatable read does not protect, so that the rest can be judged for serializability.
+"""Removes the reads that repeatable read does not protect, so that the rest can be checked for serializability.
 
 Repeatable read (Adya's PL-2.99) protects items: single reads, and the rows that a scan returned. That a scan did *not*
 return a key needs no place in the serial order. But it must still agree with the transaction's own writes, and it must

@@ -129,8 +129,8 @@ def _link_indeterminate(problem: RegisterProblem) -> tuple[Ints, Ints]:
     return earlier[is_indeterminate], later[is_indeterminate]
 
 
-class RegisterJudge:
-    """Judges one history at any level.
+class RegisterCheck:
+    """Checks one history at any level.
 
     Attributes:
         results: The result of each search so far. No level is searched twice.
@@ -143,10 +143,10 @@ class RegisterJudge:
         self.results: dict[Level, RegisterResult] = {}
         self._ambiguity = f"values repeat among {len(facts.table):,} transactions"  # each search makes it more precise
 
-    def judge(self, level: Level) -> RegisterResult:
-        """Judge a level. The certificate may be for a stronger level."""
+    def check(self, level: Level) -> RegisterResult:
+        """Check a level. The certificate may be for a stronger level."""
         if level.strength == COMMITTED:
-            return self._judge_committed(level)
+            return self._check_committed(level)
         for stronger in self._list_stronger_levels(level):
             # Without real time the stronger level can be the harder one, so its work is limited.
             steps_max = math.inf if stronger.order == REAL_TIME else ATTEMPT_STEPS_PER_S * self.budget.seconds
@@ -162,7 +162,7 @@ class RegisterJudge:
             candidates.append(list_broken_levels(level.strength, SESSION)[0])  # the same level with sessions
         return [other for other in candidates if other.implies(level) and not level.implies(other)]
 
-    def _judge_committed(self, level: Level) -> RegisterResult:
+    def _check_committed(self, level: Level) -> RegisterResult:
         problem = self.build_problem(level)
         try:
             commits = order_commits(problem, level.order)

@@ -45,7 +45,7 @@ class Expansion:
         steps: The expanded steps of each transaction.
         places: For each expanded step, the position of the original step in its transaction.
         scans: The original scans, by transaction and position. Their rows are by key, not by its name.
-        why_not: Why the history cannot be judged, or "".
+        why_not: Why the history cannot be checked, or "".
     """
 
     steps: list[Sequence[Step]]
@@ -91,18 +91,18 @@ def expand_scans(steps_by_txn: list[Sequence[Step]], initial: Any) -> Expansion:
 
 
 def _find_obstacle(single_steps: Sequence[Step], initial: Any) -> str:
-    """Say why the scans cannot be judged, or return ""."""
+    """Say why the scans cannot be checked, or return ""."""
     initial_values = initial.values() if isinstance(initial, dict) else [initial]
     starts_with_list = any(isinstance(value, list) for value in initial_values)
     if starts_with_list or any(step[0] == "append" for step in single_steps):
-        return "ranges are judged only where no key holds a list"
+        return "ranges are checked only where no key holds a list"
     keys = [step[1] for step in single_steps]
     string_keys = {key for key in keys if isinstance(key, str)}
     for key in keys:
         if isinstance(key, str):
             continue
         if type(key) is not int:
-            return f"ranges are judged only where all keys are strings or whole numbers, and {key} is not"
+            return f"ranges are checked only where all keys are strings or whole numbers, and {key} is not"
         if str(key) in string_keys:
             return f'the result of a range cannot tell the key {key} from the key "{key}"'
     return ""

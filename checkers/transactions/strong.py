@@ -59,8 +59,8 @@ class StrongResult:
     why_not: str = ""
 
 
-class StrongJudge:
-    """Judges one history at any of the strong levels. They all share its dependency graph.
+class StrongCheck:
+    """Checks one history at any of the strong levels. They all share its dependency graph.
 
     Args:
         has_real_time: Whether the history's events are in real-time order.
@@ -86,8 +86,8 @@ class StrongJudge:
         edges, _ = find_dependencies(self._facts, order_observed_versions(self._facts))
         return edges
 
-    def judge(self, level: Level) -> StrongResult:
-        """Judge one level: by the graph if that suffices, else by a search."""
+    def check(self, level: Level) -> StrongResult:
+        """Check one level: by the graph if that suffices, else by a search."""
         serial, components = self.graph.sort(level.order)
         if components:
             cycles = self.graph.find_cycles(components, level)

@@ -103,7 +103,7 @@ class TransactionTable:
         step_from, step_len: int64 and int32 (steps,), the slice of `elements` that a step read. Null has length 0.
         elements: int64, the codes of the elements of all lists that were read.
         values: The values by code; None if every value is its own code.
-        why_not: Why the history cannot be judged, or "".
+        why_not: Why the history cannot be checked, or "".
         step_place: int32 (steps,), the position in the transaction before scans were expanded; None without scans.
         scans: The range and predicate reads, by row and position.
     """

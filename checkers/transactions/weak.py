@@ -70,8 +70,8 @@ class WeakResult:
     why_not: str = ""
 
 
-class WeakJudge:
-    """Judges one history at one of the weak levels.
+class WeakCheck:
+    """Checks one history at one of the weak levels.
 
     Args:
         edges: The dependencies. They must not assume that no update is lost.
@@ -155,7 +155,7 @@ class WeakJudge:
 
     # ── what the levels demand ───────────────────────────────────────────────────────────────────────────────────────
 
-    def judge(self) -> WeakResult:
+    def check(self) -> WeakResult:
         """Find a commit order, or cycles."""
         if self._level.strength == CAUSAL:
             self._force_causal_edges()

@@ -1,6 +1,6 @@
 """Checks the isolation level during a run, in bounded memory, so that the run can stop at the first violation.
 
-Every EVERY transactions, the last WINDOW are judged as a history of their own. Removing reads and writes never creates
+Every EVERY transactions, the last WINDOW are checked as a history of their own. Removing reads and writes never creates
 a violation, as long as each remaining read keeps all its possible writers. So a read stays in the window only if
 
 - no forgotten transaction wrote its key, which is usual for workloads that rotate their keys, or
@@ -36,7 +36,7 @@ from splitbrain.verdicts.verdict import Anomaly
 WINDOW: Final = 1_200
 EVERY: Final = 200
 CHECK_S: Final = 1.0
-"""The time for judging one window."""
+"""The time for checking one window."""
 SLOTS: Final = 1 << 20
 """Size of the hash table of forgotten keys. A collision only removes some reads from the window."""
 
@@ -47,10 +47,10 @@ class _FinishedTransaction(NamedTuple):
 
 
 class TransactionWindow:
-    """Judges a sliding window of transactions. It is a `checkers.core.watching.Watch`.
+    """Checks a sliding window of transactions. It is a `checkers.core.watching.Watch`.
 
     Args:
-        keeps_real_time: Whether the level and the history respect real time. If not, nothing is judged.
+        keeps_real_time: Whether the level and the history respect real time. If not, nothing is checked.
     """
 
     def __init__(self, checker: Checker, header: Header, *, keeps_real_time: bool) -> None:
@@ -58,7 +58,7 @@ class TransactionWindow:
         self._header = header
         self._keeps_real_time = keeps_real_time
         self._has_found_violation = False
-        self._unjudged_count = 0
+        self._unchecked_count = 0
 
         self._running: dict[Any, Op] = {}  # invocations, by process
         self._window: deque[_FinishedTransaction] = deque()
@@ -78,10 +78,10 @@ class TransactionWindow:
             self._running[op.process] = op
             return ()
         self._window.append(_FinishedTransaction(self._running.pop(op.process), op))
-        self._unjudged_count += 1
+        self._unchecked_count += 1
         if len(self._window) > WINDOW:
             self._forget(self._window.popleft())
-        return self._judge() if self._unjudged_count >= EVERY else ()
+        return self._check() if self._unchecked_count >= EVERY else ()
 
     def held(self) -> int:
         """Count the transactions in memory."""
@@ -95,8 +95,8 @@ class TransactionWindow:
             steps = self._running[op.process].value  # only the invocation of a write must have its value
         return replace(op, f="txn", key=None, value=steps)
 
-    def _judge(self) -> Sequence[Anomaly]:
-        self._unjudged_count = 0
+    def _check(self) -> Sequence[Anomaly]:
+        self._unchecked_count = 0
         events = {op.index: op for op in self._walk_events()}
         window = History(self._header, EventSubset(events, max(events) + 1))
         verdict = self._checker.check(window, Budget(CHECK_S))

@@ -17,13 +17,13 @@ from typing import Final
 
 from splitbrain.base import registry
 from splitbrain.harness import cli
+from splitbrain.harness.analysis import suites
+from splitbrain.harness.analysis.installed_kinds import list_installed_kinds
 from splitbrain.harness.campaigns.night.known_anomalies import KnownAnomaly, read_entries
 from splitbrain.harness.cli import demo, matrix, run_options, runs
 from splitbrain.harness.cli.listing import find_workloads
 from splitbrain.harness.faults.catalogue import general_faults, usable_faults
 from splitbrain.harness.faults.fault import FaultKind
-from splitbrain.harness.judging import suites
-from splitbrain.harness.judging.installed_kinds import list_installed_kinds
 from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import select
 from splitbrain.interfaces.arguments import Parser, add_options
@@ -314,7 +314,7 @@ def describe_checkers() -> Blocks:
         [
             ["guarantee", "the run is inconclusive"],
             ["advisory", "the outcome is not affected"],
-            ["measure", "the run is inconclusive; it gives figures, and judges only the limits that you set"],
+            ["measure", "the run is inconclusive; it gives figures, and checks only the limits that you set"],
             ["coverage", "the run is untested"],
         ],
     )

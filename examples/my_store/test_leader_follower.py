@@ -14,5 +14,5 @@ from splitbrain import simulate
     seeds=2,
     options={"election_timeout_ms": 100, "heartbeat_ms": 20, "wait_ms": 300},
 )
-def test_the_store_is_linearizable(judged):
-    judged.assert_valid()
+def test_the_store_is_linearizable(checked):
+    checked.assert_valid()

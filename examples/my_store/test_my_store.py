@@ -22,10 +22,10 @@ HOSTILE = {
 
 
 @simulate(system=MyStore(honest=False), workload="register", seeds=3, **HOSTILE)
-def test_a_read_shows_the_last_write(judged):
-    judged.assert_valid()
+def test_a_read_shows_the_last_write(checked):
+    checked.assert_valid()
 
 
 @simulate(system=MyStore(honest=True), workload="register", seeds=3, **HOSTILE)
-def test_a_read_from_the_leader_shows_the_last_write(judged):
-    judged.assert_valid()
+def test_a_read_from_the_leader_shows_the_last_write(checked):
+    checked.assert_valid()

@@ -121,12 +121,12 @@ class TicketsWorkload(Workload):
     """What `splitbrain run --workload tickets` uses."""
 
     name: str = "tickets"
-    summary: str = "tickets drawn from a counter; judged for no number being given out twice"
+    summary: str = "tickets drawn from a counter; checked for no number being given out twice"
     operations: frozenset[str] = frozenset({"cas", "read"})
     options: tuple[Option, ...] = ()
 
     def header(self, plan: Plan) -> Header:
-        """Describe the history, so that `splitbrain check` can also judge it as a register with compare-and-set."""
+        """Describe the history, so that `splitbrain check` can also check it as a register with compare-and-set."""
         return Header(
             splitbrain=1,  # the version of the history format
             model="cas-register",

@@ -17,11 +17,11 @@ from typing import ClassVar, Final, Generic, TypeVar
 from splitbrain.archive.record import DECIDED, Record
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import StoreError, UsageError
-from splitbrain.harness.judging.run_facts import Failure
+from splitbrain.harness.analysis.run_facts import Failure
 from splitbrain.harness.publishing.keep import keep
 from splitbrain.harness.publishing.pages import current_versions
 from splitbrain.harness.runs.cpu_limit import choose_limit_s
-from splitbrain.harness.runs.execute import Detail, execute, judge_remains
+from splitbrain.harness.runs.execute import Detail, check_remains, execute
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.monitors.early_stop import StopAtCrash
 from splitbrain.harness.runs.monitors.monitor import Monitor
@@ -122,7 +122,7 @@ class WorkerContext:
         run: A run directory that holds only the plan.
         watchdog: Must observe every run that the case makes, or the supervisor kills the worker as hung.
         cut_off_by: If set, an earlier worker has made the run, and ended for this reason. The history that it left in
-            `run` is then only judged, and gets reports only if it shows a violation.
+            `run` is then only checked, and gets reports only if it shows a violation.
     """
 
     run: Run
@@ -138,7 +138,7 @@ class WorkerContext:
                 ends early at an exit that is a violation.
         """
         if self.cut_off_by:
-            return judge_remains(test, self.run, Failure("infrastructure", self.cut_off_by), [self.watchdog])
+            return check_remains(test, self.run, Failure("infrastructure", self.cut_off_by), [self.watchdog])
         _log_start(self.run, test.plan)
         record: Detail = "messages"
         cpu_limit_s = None
@@ -162,7 +162,7 @@ class WorkerContext:
 
     def reject(self, finished: FinishedRun, reason: str) -> FinishedRun:
         """Analyze a run again, now that its setup is known to be at fault. It is untested, also for a later `check`."""
-        again = judge_remains(finished.test, self.run, Failure("untested", reason), [self.watchdog])
+        again = check_remains(finished.test, self.run, Failure("untested", reason), [self.watchdog])
         return replace(finished, result=again.result)
 
     def repeat(self, finished: FinishedRun, record: Detail = "nothing") -> FinishedRun:

@@ -201,7 +201,7 @@ class _TrialCampaign(Campaign):
         finding, plan: The failing run, and its plan.
         suspects: Its faults.
         failing: The latest failing run of each excerpt.
-        trouble: Why the latest run could not be made or judged.
+        trouble: Why the latest run could not be made or checked.
     """
 
     leaves_manifest = False
@@ -319,7 +319,7 @@ def _describe_trials(trials: _TrialCampaign) -> tuple[str, ...]:
     else:
         sentences = _describe_best(trials, best)
     if trials.trouble:
-        sentences.append(f"The last run was not judged: {trials.trouble}")
+        sentences.append(f"The last run was not checked: {trials.trouble}")
     return tuple(sentences)
 
 

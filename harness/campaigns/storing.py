@@ -20,8 +20,8 @@ from splitbrain.archive.record import Record
 from splitbrain.archive.store import FORMAT_FILE, Run, create_run
 from splitbrain.base import shutdown
 from splitbrain.base.errors import StoreError, UsageError
+from splitbrain.harness.analysis.results import build_failed_result
 from splitbrain.harness.campaigns.cases import Case, CaseResult
-from splitbrain.harness.judging.results import build_failed_result
 from splitbrain.harness.publishing import records
 from splitbrain.harness.publishing.counterexamples import build_counterexample_without_history
 from splitbrain.harness.publishing.keep import write_result

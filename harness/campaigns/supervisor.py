@@ -115,7 +115,7 @@ class _WorkerPool:
                 self._changed.notify_all()
 
     def make(self, case: Case[Any], run: Run) -> CaseResult[Any]:
-        """Run a case in an idle or a new worker. If a real run's worker dies, clean up and judge what it recorded."""
+        """Run a case in an idle or a new worker. If a real run's worker dies, clean up and check what it recorded."""
         worker = self._take_worker(case)
         is_reusable = False
         try:
@@ -131,20 +131,20 @@ class _WorkerPool:
             reason = result.reason + _remove_leftovers(case.plan, run)
             result = replace(result, reason=reason, leftovers=dict(shutdown.leftovers))
             if run.history_path.exists() and not self.is_dismissed:
-                return self._judge_remains(case, run, result)
+                return self._check_remains(case, run, result)
         return result
 
-    def _judge_remains(self, case: Case[Any], run: Run, cut_off_result: CaseResult[Any]) -> CaseResult[Any]:
-        """Judge the history that a dead worker left. A real run cannot be repeated, so a violation in it counts."""
+    def _check_remains(self, case: Case[Any], run: Run, cut_off_result: CaseResult[Any]) -> CaseResult[Any]:
+        """Check the history that a dead worker left. A real run cannot be repeated, so a violation in it counts."""
         worker = _WorkerProcess(case.plan.on)
         try:
-            judged = worker.make(case, run, self, cut_off_by=cut_off_result.reason)
+            checked = worker.make(case, run, self, cut_off_by=cut_off_result.reason)
         finally:
             worker.kill()
-        if judged.outcome == "violation":
-            return replace(judged, leftovers=cut_off_result.leftovers)
+        if checked.outcome == "violation":
+            return replace(checked, leftovers=cut_off_result.leftovers)
         if worker.was_cut_off:
-            return replace(cut_off_result, reason=f"{cut_off_result.reason} Its history could not be judged either.")
+            return replace(cut_off_result, reason=f"{cut_off_result.reason} Its history could not be checked either.")
         return cut_off_result
 
     def dismiss(self) -> None:
@@ -182,7 +182,7 @@ class _WorkerProcess(ChildProcess):
 
     def __init__(self, on: str) -> None:
         self.was_cut_off = False
-        # Judging uses no linear algebra, so NumPy need not start a thread for each core in each worker.
+        # Checking uses no linear algebra, so NumPy need not start a thread for each core in each worker.
         environment = {"OPENBLAS_NUM_THREADS": "1", **os.environ, set_order.VARIABLE: "0"}
         with ExitStack() as unless_started:
             self._log = unless_started.enter_context(tempfile.TemporaryFile("a+b", buffering=0))
@@ -273,7 +273,7 @@ class _WorkerProcess(ChildProcess):
 
 
 def _explain_hang(limit: HardLimit) -> CaseResult[Any]:
-    suspect = "A checker may ignore its budget" if limit.phase == "judge" else "A server or client may never await"
+    suspect = "A checker may ignore its budget" if limit.phase == "analyze" else "A server or client may never await"
     reason = f"The run hung for {limit.seconds:.0f} s in the phase {limit.phase!r}, so its worker was killed."
     return CaseResult(outcome="harness", reason=f"{reason} {suspect}.", is_worth_keeping=True)
 

@@ -48,7 +48,7 @@ class HardLimit:
 def compute_hard_limit(case: Case[Any], lifecycle: Lifecycle, phase: str) -> HardLimit:
     """Return a limit well beyond the phase's own deadline, so that only code that hangs can exceed it."""
     plan = case.plan
-    if phase == "judge":
+    if phase == "analyze":
         seconds = 2 * plan.check_timeout_s  # a check ends within twice its budget
     elif phase == "report":
         seconds = SLOW_PHASE_S

@@ -25,7 +25,7 @@ GROUPS: Final = {
         "run": "test a system: once, many times, or against all its guarantees",
         "hunt": "search for bugs, with other faults and settings in each round",
         "nightly": "run many configurations, and say in one summary what is new",
-        "check": "judge a history file or a stored run, or convert it",
+        "check": "check a history file or a stored run, or convert it",
     },
     "understand": {
         "show": "show a run in the terminal, in the browser, or as text",
@@ -57,7 +57,7 @@ Find out whether your database loses data when networks split or nodes die.
   splitbrain demo                 two simulated runs, which need nothing else
   splitbrain run etcd             test etcd in containers
   splitbrain init                 write a plan for your own system
-  splitbrain check history.jsonl  judge any history
+  splitbrain check history.jsonl  check any history
 {groups}
 
 `splitbrain COMMAND --help` lists the options of a command.
@@ -164,7 +164,7 @@ def _report_error(error: BaseException, *, debug: bool) -> int:
         _print_error(failure)
         return UsageError.exit_code
     elif isinstance(error, MemoryError):
-        _print_error("Out of memory. `splitbrain check --memory MIB` judges a history within a limit.")
+        _print_error("Out of memory. `splitbrain check --memory MIB` checks a history within a limit.")
     elif isinstance(error, OSError) and error.errno in (errno.ENAMETOOLONG, errno.ELOOP):
         _print_error(f"The path {str(error.filename)[:100]!r} cannot be used: {error.strerror}.")
         return UsageError.exit_code
@@ -225,7 +225,7 @@ def _dispatch(arguments: list[str]) -> int:
     if name not in COMMANDS:
         raise UsageError(_describe_unknown(name))
     if name == "check":
-        # Judging uses no linear algebra, and starting NumPy's BLAS threads costs a tenth of a small check.
+        # Checking uses no linear algebra, and starting NumPy's BLAS threads costs a tenth of a small check.
         os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 
     code: int = import_module(module_of(name)).main(rest)

@@ -1,4 +1,4 @@
-"""`splitbrain check`: judge a history file, or a stored run again."""
+"""`splitbrain check`: check a history file, or a stored run again."""
 
 from __future__ import annotations
 
@@ -13,6 +13,10 @@ from splitbrain.archive.store import open_run
 from splitbrain.base import system_files
 from splitbrain.base.errors import BudgetError, HistoryError
 from splitbrain.base.output import escape_line
+from splitbrain.harness.analysis import suites
+from splitbrain.harness.analysis.options import CheckOptions, parse_session_definition
+from splitbrain.harness.analysis.results import build_unchecked_result
+from splitbrain.harness.analysis.whole_history import check_file
 from splitbrain.harness.campaigns.options import parse_executor
 from splitbrain.harness.cli import convert
 from splitbrain.harness.cli.check_result import (
@@ -23,10 +27,6 @@ from splitbrain.harness.cli.check_result import (
     without_history,
 )
 from splitbrain.harness.cli.result_output import print_result
-from splitbrain.harness.judging import suites
-from splitbrain.harness.judging.options import CheckOptions, parse_session_definition
-from splitbrain.harness.judging.results import build_unjudged_result
-from splitbrain.harness.judging.whole_history import judge_file
 from splitbrain.harness.publishing.progress import show_progress
 from splitbrain.history.reader import follow_latest
 from splitbrain.interfaces import arguments
@@ -35,13 +35,13 @@ from splitbrain.plan.flags import format_flag
 from splitbrain.verdicts.guarantees import is_isolation_level
 
 if TYPE_CHECKING:
-    from splitbrain.harness.judging.by_key import Pool
+    from splitbrain.harness.analysis.by_key import Pool
     from splitbrain.interfaces.protocols import Progress
     from splitbrain.verdicts.result import Result
 
 
 def build_parser() -> Parser:
-    parser = Parser(prog="splitbrain check", description="Judge a history file or a stored run.", epilog=_EXAMPLES)
+    parser = Parser(prog="splitbrain check", description="Check a history file or a stored run.", epilog=_EXAMPLES)
     parser.add_argument(
         "path", type=Path, nargs="?", help="a history file, or a run directory (docs/reference/histories.md)"
     )
@@ -80,7 +80,7 @@ def build_parser() -> Parser:
         " real time), weak (each session may see its own order), per-key (default: real-time)",
     )
 
-    add = parser.add_argument_group("how to judge").add_argument
+    add = parser.add_argument_group("how to check").add_argument
     add(
         "--check",
         type=arguments.nonempty_names,
@@ -94,7 +94,7 @@ def build_parser() -> Parser:
         dest="budget",
         metavar="TIME",
         type=arguments.seconds,
-        help="time for reading, judging and verifying (default: 120 s, 1 s per MiB of a longer history, or that of the"
+        help="time for reading, checking and verifying (default: 120 s, 1 s per MiB of a longer history, or that of the"
         " run's plan); the check takes at most twice as long",
     )
     add(
@@ -102,7 +102,7 @@ def build_parser() -> Parser:
         type=arguments.count,
         default=0,
         metavar="MIB",
-        help="memory for the check, or for each job; a longer history is judged in groups of keys (default: no limit)",
+        help="memory for the check, or for each job; a longer history is checked in groups of keys (default: no limit)",
     )
     add("--jobs", type=arguments.jobs, metavar="N", help="processes that share the keys (default: 1, or all of Dask's)")
     add(
@@ -119,7 +119,7 @@ def build_parser() -> Parser:
         " as many as the budget allows (all), or none (default: %(default)s)",
     )
 
-    add = parser.add_argument_group("convert instead of judging").add_argument
+    add = parser.add_argument_group("convert instead of checking").add_argument
     add("--convert-to", type=Path, metavar="FILE", help="write the history to FILE.jsonl, or to Jepsen's FILE.edn")
 
     parser.add_argument("--html", type=Path, metavar="PAGE", help="also write a page with findings and timeline")
@@ -135,7 +135,7 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Judge a history, and return the exit code of the outcome."""
+    """Check a history, and return the exit code of the outcome."""
     parser = build_parser()
     args = parser.parse_args(argv)
     if args.path is None:
@@ -158,7 +158,7 @@ def main(argv: Sequence[str]) -> int:
     except BudgetError as error:
         if not args.json:
             raise
-        checked = without_history(build_unjudged_result(args.path.name, str(error)))
+        checked = without_history(build_unchecked_result(args.path.name, str(error)))
     system_files.warn_unless_loaded(str(checked.result.plan.get("system", "")))
     print_result(
         checked.run, checked.result, checked.counterexample, as_json=args.json, details=args.format == "details"
@@ -211,15 +211,15 @@ def _open_pool(jobs: int | None, address: str | None) -> Iterator[Pool | None]:
     if address is None and jobs in (None, 1):
         yield None
         return
+    from splitbrain.harness.analysis.by_key import Pool
     from splitbrain.harness.campaigns.executors import open_executor  # it loads what campaigns need
-    from splitbrain.harness.judging.by_key import Pool
 
     with open_executor(jobs, address) as (executor, size):
         yield Pool(executor, size)
 
 
 def _check(options: CheckOptions, progress: Progress) -> CheckResult:
-    """Judge the history file or run directory at `options.path`.
+    """Check the history file or run directory at `options.path`.
 
     Args:
         progress: Called with a description of each step.
@@ -241,11 +241,11 @@ def _check(options: CheckOptions, progress: Progress) -> CheckResult:
             return check_run(run, options, progress)
         budget = options.new_budget(progress)
         if not options.fits_into_memory():
-            from splitbrain.harness.judging.long_history import judge_long_file  # it loads what processes need
+            from splitbrain.harness.analysis.long_history import check_long_file  # it loads what processes need
 
-            broken_keys, result = judge_long_file(options, budget)
+            broken_keys, result = check_long_file(options, budget)
             return with_counterexample_of_excerpt(broken_keys, result, budget, progress)
-        history, result = judge_file(options, budget)
+        history, result = check_file(options, budget)
         return with_counterexample(history, result, budget, progress)
     except RecursionError as error:
         raise HistoryError(f"{path}: a value in it is nested too deeply; at most 900 levels are allowed.") from error
@@ -262,7 +262,7 @@ def _find_path(path: Path) -> Path:
 
 
 def _convert(parser: Parser, args: argparse.Namespace) -> int:
-    """Convert the history instead of judging it. Options for judging are refused."""
+    """Convert the history instead of checking it. Options for checking are refused."""
     for name, value in vars(args).items():
         if name not in ("path", "convert_to", "names", "json") and value != parser.get_default(name):
             flag = "--check-timeout" if name == "budget" else format_flag(name)

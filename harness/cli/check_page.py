@@ -1,4 +1,4 @@
-"""`splitbrain show FILE`: judges a history file, for the viewer, the browser or the terminal."""
+"""`splitbrain show FILE`: checks a history file, for the viewer, the browser or the terminal."""
 
 from __future__ import annotations
 
@@ -8,25 +8,25 @@ from splitbrain.base.errors import HistoryError, UsageError
 from splitbrain.checkers.core.compose import check_all
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import build_unknown_verdict
+from splitbrain.harness.analysis.loading import load_history
+from splitbrain.harness.analysis.options import CheckOptions
+from splitbrain.harness.analysis.results import sum_up_history
+from splitbrain.harness.analysis.whole_history import check_by_options
 from splitbrain.harness.cli.check_result import CheckResult, with_counterexample
 from splitbrain.harness.cli.fresh_pages import make_directory
 from splitbrain.harness.health.statistics import Statistics
-from splitbrain.harness.judging.loading import load_history
-from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.judging.results import sum_up_history
-from splitbrain.harness.judging.whole_history import judge_by_options
 from splitbrain.harness.publishing.progress import show_progress
 from splitbrain.history.fault_effects import assess_faults
 
 
 def check_file(file: Path) -> CheckResult:
-    """Judge a history file. If no checker applies, the result still has its operations."""
+    """Check a history file. If no checker applies, the result still has its operations."""
     options = CheckOptions(file)
     with show_progress("reading the history") as progress:
         budget = options.new_budget(progress)
         history = load_history(file, options)
         try:
-            history, result = judge_by_options(history, options, budget)
+            history, result = check_by_options(history, options, budget)
         except (HistoryError, UsageError) as error:
             unchecked = build_unknown_verdict(CheckerInfo("consistency", role="measure"), str(error))
             verdicts = [unchecked, *check_all(history, [Statistics()], budget)]

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from splitbrain.archive.store import Run, reject_planted_link
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.judging.options import CheckOptions
+from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.publishing import counterexamples
 from splitbrain.history import History
 from splitbrain.verdicts.result import Result
@@ -29,7 +29,7 @@ class CheckResult:
 
     Attributes:
         result, counterexample: The verdict, and what happened.
-        run: The run directory, if it was judged as a whole.
+        run: The run directory, if it was checked as a whole.
         history: None if it is not in memory, or is in the run directory.
         warning: A sentence for the user if a stored result stands, or this check shows less; otherwise "".
     """

@@ -1,7 +1,7 @@
-"""Judges a run directory again. A stored violation is never lost to a check that shows less.
+"""Checks a run directory again. A stored violation is never lost to a check that shows less.
 
-The run is judged as `splitbrain run` judged it, and its reports are written anew. With options that change the meaning
-of the history, nothing is written.
+The run is checked as `splitbrain run` checked it, and its reports are written anew. With options that change the
+meaning of the history, nothing is written.
 """
 
 from __future__ import annotations
@@ -13,21 +13,21 @@ from typing import TYPE_CHECKING, Final
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import BudgetError, HistoryError, UsageError
 from splitbrain.checkers.core.protocol import Budget, Checker
+from splitbrain.harness.analysis.choosing import apply_process_options, warn_of_idle_pool
+from splitbrain.harness.analysis.loading import load_history, read_within
+from splitbrain.harness.analysis.long_history import check_long_file
+from splitbrain.harness.analysis.options import CheckOptions
+from splitbrain.harness.analysis.outcome import REFUTED
+from splitbrain.harness.analysis.run_facts import read_failure, read_run_facts
+from splitbrain.harness.analysis.whole_history import check_by_options
 from splitbrain.harness.cli.check_result import (
     REPORTS_END,
     CheckResult,
     with_counterexample,
     with_counterexample_of_excerpt,
 )
-from splitbrain.harness.judging.choosing import apply_process_options, warn_of_idle_pool
-from splitbrain.harness.judging.loading import load_history, read_within
-from splitbrain.harness.judging.long_history import judge_long_file
-from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.judging.outcome import REFUTED
-from splitbrain.harness.judging.run_facts import read_failure, read_run_facts
-from splitbrain.harness.judging.whole_history import judge_by_options
 from splitbrain.harness.publishing import counterexamples, keep, records
-from splitbrain.harness.runs.read_back import read_and_judge
+from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.harness.runs.resolve import Test, find_system, resolve_stored
 from splitbrain.verdicts.fault_facts import require_facts
 from splitbrain.verdicts.result import Result
@@ -40,7 +40,7 @@ _NO_EXEMPTIONS: Final = "Telling bugs from expected anomalies needs the whole hi
 
 
 def check_run(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
-    """Judge a stored run by its plan, or by the options if they change what its history means."""
+    """Check a stored run by its plan, or by the options if they change what its history means."""
     require_facts(run.path, run.plan().nemesis)
     if not options.meaning_arguments():
         if not options.fits_into_memory():
@@ -57,7 +57,7 @@ def check_run(run: Run, options: CheckOptions, progress: Progress) -> CheckResul
 
 
 def _check_by_options(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
-    """Judge a run's history and logs with the checkers that the options choose.
+    """Check a run's history and logs with the checkers that the options choose.
 
     The options ask a different question than the run did. So the run's workload need not be installed, and neither its
     guarantees nor the system's guarantees are considered.
@@ -66,12 +66,12 @@ def _check_by_options(run: Run, options: CheckOptions, progress: Progress) -> Ch
     history = read_within(budget, run.history_path, load_history, run.history_path, options)
     plan = run.plan()
     facts = read_run_facts(run, plan, find_system(plan.system), history, read_failure(run))
-    history, result = judge_by_options(history, options, budget, facts)
+    history, result = check_by_options(history, options, budget, facts)
     return with_counterexample(history, result, budget, progress)
 
 
 def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
-    """Judge a stored run exactly as `splitbrain run` did, and rewrite its reports."""
+    """Check a stored run exactly as `splitbrain run` did, and rewrite its reports."""
     plan = run.plan()
     test = _with_process_options(resolve_stored(run), options)
     if not run.history_path.is_file():
@@ -79,7 +79,7 @@ def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> Ch
     budget = options.new_budget(progress, planned_s=plan.check_timeout_s)
     stored = _read_violation(run)
     try:
-        _, result = read_and_judge(test, run.path, budget, failure=read_failure(run), verify=options.verify)
+        _, result = read_and_check(test, run.path, budget, failure=read_failure(run), verify=options.verify)
     except BudgetError:
         if stored is None:
             raise
@@ -105,9 +105,9 @@ def _check_long_run_as_planned(run: Run, options: CheckOptions, progress: Progre
 
 
 def _check_long_run(run: Run, checkers: Sequence[Checker], options: CheckOptions, progress: Progress) -> CheckResult:
-    """Judge a run whose history does not fit into --memory. That shows less than the run did, so nothing is written."""
+    """Check a run whose history does not fit into --memory. That shows less than the run did, so nothing is written."""
     budget = options.new_budget(progress)
-    broken_keys, result = judge_long_file(options, budget, checkers, is_run=True, failure=read_failure(run))
+    broken_keys, result = check_long_file(options, budget, checkers, is_run=True, failure=read_failure(run))
     return with_counterexample_of_excerpt(broken_keys, result, budget, progress)
 
 

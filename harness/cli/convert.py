@@ -59,7 +59,7 @@ def convert(source: Path, target: Path, names: Sequence[str] = ()) -> int:
 
 def _read(source: Path, names: Names) -> History:
     """Read a history. For a run directory of Jepsen, the test's settings go into the header."""
-    from splitbrain.harness.judging.foreign_runs import apply_directory
+    from splitbrain.harness.analysis.foreign_runs import apply_directory
     from splitbrain.history.foreign import read_directory
 
     path = find_run_directory(source)

@@ -11,7 +11,7 @@ import msgspec
 from splitbrain.base import registry
 from splitbrain.base.errors import PlanError, UsageError
 from splitbrain.base.output import escape_line
-from splitbrain.harness.judging import suites
+from splitbrain.harness.analysis import suites
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.interfaces.failover import find_failover
 

@@ -39,7 +39,7 @@ EXAMPLES: Final = """examples:
   splitbrain show --web                its page, in the browser
   splitbrain show --format markdown    its summary, for an issue
   splitbrain show store                all runs of a store
-  splitbrain show history.jsonl        any history, judged first
+  splitbrain show history.jsonl        any history, checked first
 """
 
 
@@ -112,7 +112,7 @@ def _has_terminal() -> bool:
 
 
 def _show_history(file: Path, form: str | None, *, web: bool) -> int:
-    """Judge a history file, and show it like a run."""
+    """Check a history file, and show it like a run."""
     from splitbrain.harness.cli.check_page import check_file, write_temporary_page
 
     if form == "files":

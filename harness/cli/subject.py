@@ -122,7 +122,7 @@ def _refuse_word(word: str) -> NoReturn:
     """Refuse a word that is neither a system nor a plan, and say what the user probably wants."""
     path = Path(word)
     if path.suffix in HISTORY_SUFFIXES:
-        raise UsageError(f"{word} is named like a history: `splitbrain check {word}` judges one.")
+        raise UsageError(f"{word} is named like a history: `splitbrain check {word}` checks one.")
     if os.path.isfile(path / "plan.json"):  # noqa: PTH113 - Path raises for a name that is too long
         raise UsageError(f"{word} is a run directory: `splitbrain run {path / 'plan.json'}` runs its plan again.")
     if os.path.isdir(word):  # noqa: PTH112 - as above

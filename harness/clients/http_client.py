@@ -60,7 +60,7 @@ QUOTE_MAX: Final = 120
 TRIAL_S: Final = 5.0
 """How long one request of the trial may take."""
 CATCH_UP_S: Final = 10.0
-"""How long the trial waits until a read shows a change. Reads may lag: that is for the run to judge."""
+"""How long the trial waits until a read shows a change. Reads may lag: that is for the run to check."""
 POLL_S: Final = 0.2
 NULL_ATTEMPTS: Final = 3
 TRIAL_VALUES: Final = (41, 42, 43)
@@ -321,7 +321,7 @@ class Trial:
         await self._wait_for(key, expected, after=f)
 
     async def _try_long_list(self, key: str) -> None:
-        """Refuse a read that stops growing. Errors and single losses are for the run to judge."""
+        """Refuse a read that stops growing. Errors and single losses are for the run to check."""
         count = await self._insert(key, range(1, LONG_LIST + 1))
         shown = await self._wait_for_length(key, count, SETTLE_S)
         if not 0 < shown < count:
@@ -438,7 +438,7 @@ def _find_change(api: Api, plan: Plan, workload: NamesOperations) -> str:
         raise PlanError(f"The {plan.workload} workload needs --http-{change}.")
     if change == "append" and plan.check and not find_covering(["append-only"], plan.check):
         raise PlanError(
-            "A list is judged only where linearizability is guaranteed. If reads may lag, judge it as a set, which also"
+            "A list is checked only where linearizability is guaranteed. If reads may lag, check it as a set, which also"
             " finds lost writes: declare the same request as --http-add, with --check eventual."
         )
     if "read" in needed and change not in api.reads:

@@ -142,7 +142,7 @@ def parse_api(options: Mapping[str, Any]) -> Api:
         read_option = READS[f] if settings[READS[f]] else "http_read"
         if settings[read_option]:
             reads[f] = _parse_request(read_option, settings)
-        elif f != "increment":  # the numbers that increments return can be judged alone
+        elif f != "increment":  # the numbers that increments return can be checked alone
             raise PlanError(
                 f"Say how to read what {format_flag(f'http_{f}')} has written: --http-read 'GET /…/{{key}}'."
             )

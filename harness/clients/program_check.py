@@ -178,7 +178,7 @@ class ClientCheck:
             for index, exchange in enumerate(example.exchanges):
                 request = _build_request(exchange, key)
                 completion = await self._call(caller, request)
-                judgement = _judge(exchange, key, completion)
+                judgement = _check(exchange, key, completion)
                 if judgement == RIGHT:
                     continue
                 if judgement == WRONG or (example.must_succeed and not _is_silence(completion)):
@@ -202,7 +202,7 @@ class ClientCheck:
             for wrong in wrong_answers:
                 async with aclosing(self._open_caller(self._cluster, wrong.node)) as caller:
                     completion = await self._call(caller, wrong.request)
-                if _judge(wrong.exchange, _find_key(wrong.request), completion) == RIGHT:
+                if _check(wrong.exchange, _find_key(wrong.request), completion) == RIGHT:
                     self._has_lag = True
                     break
         return self._has_lag
@@ -325,14 +325,14 @@ def _find_key(request: Op) -> str:
     return str(request.key or request.value[0][1])
 
 
-def _judge(exchange: Exchange, key: str, completion: Op) -> str:
+def _check(exchange: Exchange, key: str, completion: Op) -> str:
     """Return `RIGHT`, `UNCLEAR` for an error that says nothing about the data, or `WRONG` for a wrong answer."""
     error = completion.error or ""
     if error.startswith((MALFORMED, UNSUPPORTED)):
         return WRONG
     is_mismatch = error.startswith("mismatch") or (completion.type == "ok" and completion.value is False)
     if exchange.f == "cas" and (is_mismatch or completion.type == "ok"):
-        return _judge_cas(exchange, completion, is_mismatch=is_mismatch)
+        return _check_cas(exchange, completion, is_mismatch=is_mismatch)
     if completion.type == "fail" and error == "empty":  # the same as an `ok` with null
         return RIGHT if exchange.answer is None else WRONG
     if completion.type != "ok":
@@ -348,7 +348,7 @@ def _judge(exchange: Exchange, key: str, completion: Op) -> str:
     return RIGHT if json.dumps(found) in right else WRONG
 
 
-def _judge_cas(exchange: Exchange, completion: Op, *, is_mismatch: bool) -> str:
+def _check_cas(exchange: Exchange, completion: Op, *, is_mismatch: bool) -> str:
     """A mismatch may name the value that it found, after the old and the new one. That must be right too."""
     names_found = is_mismatch and isinstance(completion.value, list) and len(completion.value) == 3
     if names_found and exchange.error and json.dumps(completion.value[2]) != json.dumps(exchange.answer):
@@ -374,7 +374,7 @@ def _could_be_stale(exchange: Exchange, key: str, completion: Op) -> bool:
 
 
 def _is_refusal(wrong: WrongAnswer) -> bool:
-    return not wrong.rule and _judge(wrong.exchange, _find_key(wrong.request), wrong.completion) == UNCLEAR
+    return not wrong.rule and _check(wrong.exchange, _find_key(wrong.request), wrong.completion) == UNCLEAR
 
 
 def _is_silence(completion: Op) -> bool:

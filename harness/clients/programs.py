@@ -427,7 +427,7 @@ async def check_program(
         raise WrongClientError(
             f"The client program breaks the rules on a healthy system, so nothing was tested. {listed}"
             " See docs/reference/client-protocol.md. If the program is right and your servers always answer like this,"
-            " add --check-client false, and the run will judge them."
+            " add --check-client false, and the run will check them."
         )
 
 

@@ -171,7 +171,7 @@ class FaultKind:
         timeout_s: How long it may take to inject or to heal, if it has a limit of its own; else 0.
         real_event: What it stands for in production, as a sentence.
         differs: Where the injected fault does more or less than that; "" if no difference is known.
-        effect, damage, voids_guarantees, loses_unsynced, noun, verbs, family: What the judge and the reports know of
+        effect, damage, voids_guarantees, loses_unsynced, noun, verbs, family: What the analysis and the reports know of
             it; see `FaultFacts`.
 
     Raises:

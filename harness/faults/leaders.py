@@ -279,7 +279,7 @@ class Leaders:
         return 2 * (1 + len(partners)) > len(self._cluster.nodes)
 
     async def _measure_traffic(self) -> Links:
-        """Return the latest traffic between running servers that is enough to judge by; {} if there is too little."""
+        """Return the latest traffic between running servers that is enough to check by; {} if there is too little."""
         net = self._cluster.net
         if not isinstance(net, ReadsFilters):
             return {}

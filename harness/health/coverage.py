@@ -177,7 +177,7 @@ class Coverage:
         role="coverage",
         polls_budget=True,
         cost="O(n)",
-        source="whether a history tested anything; judges no guarantee",
+        source="whether a history tested anything; checks no guarantee",
     )
 
     def check(self, history: History, budget: Budget) -> Verdict:

@@ -583,7 +583,7 @@ def _need_watched_servers(run: RecordedRun) -> Iterator[Gap]:
 def _need_enough_time_to_stop(run: RecordedRun) -> Iterator[Gap]:
     overruns = [] if run.servers is None else run.servers.find_overruns("stop")
     if overruns and overruns[0].limit.kind == "default":
-        # Where services have roles, only what clients saw is judged, and to them this was a kill.
+        # Where services have roles, only what clients saw is checked, and to them this was a kill.
         yield Gap(overruns[0].detail, advise_on_limit(overruns[0].limit), is_tolerated=run.plan.has_roles)
 
 

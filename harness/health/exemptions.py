@@ -2,7 +2,7 @@
 
 Stopping is the right response to a disk that fails, to damaged files, to a lack of memory, and to being removed from
 the cluster. That is no anomaly at all, and a run must know it while it waits for its servers. So `NODE_SOURCES` need
-only the faults and the exits so far. The exemptions for what checkers find are in `harness/judging/exemptions.py`.
+only the faults and the exits so far. The exemptions for what checkers find are in `harness/analysis/exemptions.py`.
 """
 
 from __future__ import annotations

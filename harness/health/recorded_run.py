@@ -55,7 +55,7 @@ class RecordedRun:
         servers: What the harness saw of the servers; None if that is missing or damaged.
         unread_logs: The nodes whose log could not be read.
         checked: The guarantees whose checkers decide the outcome.
-        untested_guarantees: The declared guarantees that no checker judged, each with the options that would test it.
+        untested_guarantees: The declared guarantees that no checker checked, each with the options that would test it.
         caveats: The `caveat` of each checker that found the history valid, and has one.
     """
 

@@ -53,7 +53,7 @@ class Statistics:
         needs_real_time=False,
         polls_budget=True,
         cost="O(n log n)",
-        source="counts, latencies, outages; judges nothing",
+        source="counts, latencies, outages; checks nothing",
     )
 
     def check(self, history: History, budget: Budget) -> Verdict:
@@ -82,7 +82,7 @@ def sum_up_counts(events: Counter[tuple[str, str]]) -> Verdict:
     total = sum(counts.values())
     measures = {"ok_share": successes / total} if total else {}
     summary = _summarize(successes, total, measures)
-    summary += " Latencies were not measured, because the history was judged in groups of keys."
+    summary += " Latencies were not measured, because the history was checked in groups of keys."
     return Verdict(checker=Statistics.info.name, answer="valid", summary=summary, counts=counts, measures=measures)
 
 

@@ -38,9 +38,9 @@ def read_result(run: Run) -> Result:
 
     result = run.result()
     plan = run.plan()
-    judged = build_plan(result.plan)
+    checked = build_plan(result.plan)
     for name in result.plan:
-        if getattr(judged, name) != getattr(plan, name):
+        if getattr(checked, name) != getattr(plan, name):
             raise UsageError(
                 f"{run.path}: verdict.json belongs to another run: it differs from plan.json in {name!r}."
                 " `splitbrain check` writes a new one."
@@ -69,7 +69,7 @@ def build_run_counterexample(run: Run, result: Result) -> Counterexample:
 
 def _with_deviations(sources: CounterexampleSources, result: Result) -> CounterexampleSources:
     """Let the counterexample ask the checkers for the smallest explanation."""
-    from splitbrain.harness.judging.deviations import find_deviations
+    from splitbrain.harness.analysis.deviations import find_deviations
 
     if sources.history is None:
         return sources

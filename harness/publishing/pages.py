@@ -20,7 +20,7 @@ from splitbrain.base.output import warn
 from splitbrain.checkers import sessions
 from splitbrain.checkers.core.compose import check_here
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.judging import suites
+from splitbrain.harness.analysis import suites
 from splitbrain.harness.runs.repeat_command import add_directory
 from splitbrain.history import History
 from splitbrain.history.files import digest_of
@@ -43,7 +43,7 @@ GIT: Final = ("git", "-c", "core.fsmonitor=", "-c", "core.hooksPath=/dev/null")
 """Git without the hooks that a repository configures."""
 LEVELS_ROWS_MAX: Final = 20_000
 LEVELS_BUDGET_S: Final = 5.0
-"""The time for judging all weaker levels together."""
+"""The time for checking all weaker levels together."""
 
 
 def render_run_page(run: Run, result: Result, counterexample: Counterexample, stored: RunContents) -> bytes:
@@ -59,7 +59,7 @@ def render_run_page(run: Run, result: Result, counterexample: Counterexample, st
         counterexample,
         stored.sources.history,
         stored.history_error,
-        levels=judge_levels(result, stored.sources.history),
+        levels=check_levels(result, stored.sources.history),
         logs=stored.read_log_lines(decisive_ns),
         messages=_read_messages(run, stored, decisive_ns),
         commands=tuple(_suggest_commands(run, result, is_shrunk=bool(shrunk or counterexample.tried))),
@@ -103,9 +103,9 @@ def write_history_page(
     Raises:
         StoreError: The page cannot be written.
     """
-    commands = (("Judge it again", plugin_files.add_to_command(f"splitbrain check {shlex.join(arguments)}")),)
+    commands = (("Check it again", plugin_files.add_to_command(f"splitbrain check {shlex.join(arguments)}")),)
     trouble = "" if history else "The history does not fit into --memory, so there is nothing to draw."
-    content = Content(result, counterexample, history, trouble, levels=judge_levels(result, history), commands=commands)
+    content = Content(result, counterexample, history, trouble, levels=check_levels(result, history), commands=commands)
     save_page(page, render_html(content).encode(errors="backslashreplace"))
 
 
@@ -121,10 +121,10 @@ def save_page(page: Path, content: bytes) -> None:
         raise StoreError(f"{page}: the page cannot be written: {error.strerror}.") from error
 
 
-def judge_levels(result: Result, history: History | None) -> list[Verdict]:
-    """Judge the weaker levels of consistency where a stronger one is broken, to show what still holds.
+def check_levels(result: Result, history: History | None) -> list[Verdict]:
+    """Check the weaker levels of consistency where a stronger one is broken, to show what still holds.
 
-    These verdicts do not count for the outcome. Histories of more than LEVELS_ROWS_MAX operations are not judged.
+    These verdicts do not count for the outcome. Histories of more than LEVELS_ROWS_MAX operations are not checked.
     """
 
     if history is None or result.outcome != "violation" or len(history.operations) > LEVELS_ROWS_MAX:
@@ -137,7 +137,7 @@ def judge_levels(result: Result, history: History | None) -> list[Verdict]:
         states = find_level_states([*result.verdicts, *verdicts])
         level = next(find_undecided(states), "")
         checker = checkers.pop(level, None)
-        if checker is None or not suites.can_judge(checker, history.header.model):
+        if checker is None or not suites.can_check(checker, history.header.model):
             return verdicts
         verdict = check_here(history, checker, budget)
         verdicts.append(verdict)
@@ -146,7 +146,7 @@ def judge_levels(result: Result, history: History | None) -> list[Verdict]:
 
 
 def _list_checkers_of_levels() -> dict[str, Checker]:
-    """Return the checkers of the levels below linearizability, by the guarantee that each judges."""
+    """Return the checkers of the levels below linearizability, by the guarantee that each checks."""
     checkers: list[Checker] = [
         sessions.Sequential(),
         sessions.CausalConvergent(),
@@ -156,7 +156,7 @@ def _list_checkers_of_levels() -> dict[str, Checker]:
         sessions.MonotonicWrites(),
         sessions.WritesFollowReads(),
     ]
-    return {checker.info.judged[0]: checker for checker in checkers}
+    return {checker.info.checked[0]: checker for checker in checkers}
 
 
 def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[tuple[str, str]]:
@@ -176,7 +176,7 @@ def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[
         yield "Repeat it, and check that it is identical", plugin_files.add_to_command(f"splitbrain replay {path}")
     elif can_shrink:
         yield "Repeat it, and reduce it to the faults that it needs", shrink_command
-    yield "Judge it again, without running", plugin_files.add_to_command(f"splitbrain check {path}")
+    yield "Check it again, without running", plugin_files.add_to_command(f"splitbrain check {path}")
 
 
 def current_versions(system: System) -> dict[str, str]:

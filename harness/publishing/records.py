@@ -49,7 +49,7 @@ MEASURES: Final = {
 
 
 def update_record(run: Run, plan: Plan, result: Result, counterexample: Counterexample) -> None:
-    """Rewrite the record in the directory of a run that was judged again. It keeps its night, and what that expects.
+    """Rewrite the record in the directory of a run that was checked again. It keeps its night, and what that expects.
 
     Nothing outside that directory is written, since the run may lie anywhere.
     """
@@ -80,7 +80,7 @@ def add_to_index(run: Run, records: Sequence[Record]) -> bool:
 
 
 def make_record(run: Run, plan: Plan, result: Result, counterexample: Counterexample, *, night: str = "") -> Record:
-    """Build the record of a judged run. `night` is the date of the batch that it belongs to; "" for none."""
+    """Build the record of a checked run. `night` is the date of the batch that it belongs to; "" for none."""
     first_entry = run.first_log_entry()
     began_at = str(first_entry.get("at", ""))[: len("2025-01-31T23:59:59")]
     why_undecided = _explain_undecided(result)
@@ -238,7 +238,7 @@ def _list_findings(result: Result) -> Iterator[RecordedAnomaly]:
 
 
 def add_missing_records(store: Path) -> None:
-    """Give a record to every judged run whose record is damaged or missing."""
+    """Give a record to every checked run whose record is damaged or missing."""
     if not store.is_dir():
         return
     for entry in index.run_directories(store):

@@ -81,7 +81,7 @@ class _Display(Observer):
 
     def on_phase(self, name: str) -> None:
         self.panel.phase(name)
-        if name != "judge":
+        if name != "analyze":
             return
         self._show_progress: PrintLine = self.panel.progress
         if not self._quiet and not sys.stderr.isatty():
@@ -101,14 +101,14 @@ class _Display(Observer):
 
 
 class _WhileClusterRuns(Observer):
-    """An observer whose thread ends when judging begins, or with the panel if the run never gets that far."""
+    """An observer whose thread ends when checking begins, or with the panel if the run never gets that far."""
 
     def __init__(self, display: _Display, cleanup: ExitStack) -> None:
         self._display = display
         self._running = cleanup.enter_context(ExitStack())
 
     def on_phase(self, name: str) -> None:
-        if name == "judge":
+        if name == "analyze":
             self._running.close()
 
 

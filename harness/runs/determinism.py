@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from splitbrain.harness.analysis.run_facts import Failure
 from splitbrain.harness.environments.simulation.compare import compare
-from splitbrain.harness.judging.run_facts import Failure
-from splitbrain.harness.runs.execute import execute, judge_remains, scratch_directory
+from splitbrain.harness.runs.execute import check_remains, execute, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.verdicts.verdict import FAILED
 
@@ -26,7 +26,7 @@ def run_again(first: FinishedRun) -> FinishedRun:
     if not difference:
         return first
     failure = Failure("harness", f"Two runs of the same plan differ. {difference}")
-    return replace(first, result=judge_remains(first.test, first.run, failure).result)
+    return replace(first, result=check_remains(first.test, first.run, failure).result)
 
 
 def _describe_difference(first: FinishedRun, second: FinishedRun) -> str:

@@ -1,4 +1,4 @@
-"""Runs a test and judges what it recorded. Every command, campaign and Python test makes its runs here.
+"""Runs a test and checks what it recorded. Every command, campaign and Python test makes its runs here.
 
     with scratch_directory() as directory:
         finished = execute(resolve(plan), directory)
@@ -26,10 +26,10 @@ from splitbrain.base import output, redaction, shutdown, system_files
 from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError, StoreError
 from splitbrain.base.ledger import FAULT_KINDS, MANUAL, Ledger, temporary_directory, undo_leftovers
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.harness.analysis.run_facts import Failure
 from splitbrain.harness.clients.programs import UnsupportedWorkloadError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.faults.catalogue import list_facts
-from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.runs.client_logs import logging_to
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.cpu_limit import choose_limit_s, discard_quietly, limit_cpu_time
@@ -39,7 +39,7 @@ from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.monitors.catalogue import choose_monitors
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.read_back import read_and_judge, result_of_failure
+from splitbrain.harness.runs.read_back import read_and_check, result_of_failure
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.set_up import UnreachableClockError
 from splitbrain.history.files import digest_of
@@ -65,7 +65,7 @@ def execute(
     extra_monitors: Sequence[type[Monitor]] = (),
     driver: Driver | None = None,
 ) -> FinishedRun:
-    """Run a test, and judge it. If the run itself fails, the result says so.
+    """Run a test, and check it. If the run itself fails, the result says so.
 
     Args:
         directory: Receives the history and the logs. It comes from `scratch_directory` or `keep.begin_run`.
@@ -112,7 +112,7 @@ def execute(
     if failure is not None and failure.exceeded_cpu_limit:
         finished = FinishedRun(test, run, result_of_failure(test, failure))
     else:
-        finished = _judge(test, run, failure, observers)
+        finished = _check(test, run, failure, observers)
         if controls is not None:
             finished = replace(
                 finished,
@@ -140,10 +140,10 @@ def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record
         return execute(test, directory, observers, record=record, cpu_limit_s=choose_limit_s(test.plan))
 
 
-def judge_remains(test: Test, run: Run, failure: Failure, observers: Sequence[Observer] = ()) -> FinishedRun:
-    """Judge the history of a run whose failure became known only afterwards, as when its process died."""
+def check_remains(test: Test, run: Run, failure: Failure, observers: Sequence[Observer] = ()) -> FinishedRun:
+    """Check the history of a run whose failure became known only afterwards, as when its process died."""
     failure = failure._replace(reason=redaction.redact(failure.reason))
-    return _judge(test, run, failure, observers)
+    return _check(test, run, failure, observers)
 
 
 def scratch_directory(*, in_memory: bool = True) -> AbstractContextManager[Path]:
@@ -155,7 +155,7 @@ def scratch_directory(*, in_memory: bool = True) -> AbstractContextManager[Path]
 
 
 def _run_controller(controller: Controller, cpu_limit_s: float | None) -> Failure | None:
-    """Run the controller. Return a failure instead of raising it, so that the recorded history is still judged."""
+    """Run the controller. Return a failure instead of raising it, so that the recorded history is still checked."""
 
     def warn(text: str) -> None:
         for observer in controller.observers:
@@ -170,7 +170,7 @@ def _run_controller(controller: Controller, cpu_limit_s: float | None) -> Failur
         except (UnsupportedWorkloadError, UnreachableClockError) as mistake:
             controller.directory.log("failed", reason=str(mistake))
             raise
-        except (Exception, SystemExit) as raised:  # even after a bug of ours, the recorded history is judged
+        except (Exception, SystemExit) as raised:  # even after a bug of ours, the recorded history is checked
             error = raised
     if error is None:
         return None
@@ -227,8 +227,8 @@ def _classify_error(error: BaseException) -> Failure:
     return Failure("harness", f"The harness itself failed: {type(error).__name__}: {error}")
 
 
-def _judge(test: Test, run: Run, failure: Failure | None, observers: Sequence[Observer]) -> FinishedRun:
-    """Judge the recorded history. After Ctrl-C, start again with a short budget."""
+def _check(test: Test, run: Run, failure: Failure | None, observers: Sequence[Observer]) -> FinishedRun:
+    """Check the recorded history. After Ctrl-C, start again with a short budget."""
 
     def begin_checker(name: str) -> None:
         run.log("checker", name=name)
@@ -240,20 +240,20 @@ def _judge(test: Test, run: Run, failure: Failure | None, observers: Sequence[Ob
             observer.on_progress(text)
 
     for observer in observers:
-        observer.on_phase("judge")
+        observer.on_phase("analyze")
     # If the process was asked to exit, leave most of the remaining time for storing the run.
     seconds = min(test.plan.check_timeout_s, shutdown.get_time_left_s() / 3)
     budget = Budget(seconds, listener=show_progress, on_checker=begin_checker)
     try:
-        return _judge_within(test, run, failure, budget)
+        return _check_within(test, run, failure, budget)
     except KeyboardInterrupt:
-        finished = _judge_within(test, run, failure, Budget(INTERRUPTED_BUDGET_S))
+        finished = _check_within(test, run, failure, Budget(INTERRUPTED_BUDGET_S))
         return replace(finished, result=msgspec.structs.replace(finished.result, interrupted=True))
 
 
-def _judge_within(test: Test, run: Run, failure: Failure | None, budget: Budget) -> FinishedRun:
+def _check_within(test: Test, run: Run, failure: Failure | None, budget: Budget) -> FinishedRun:
     try:
-        history, result = read_and_judge(test, run.path, budget, failure=failure)
+        history, result = read_and_check(test, run.path, budget, failure=failure)
     except BudgetError:
         reason = f"Reading the history took more than {budget.seconds:g} s: raise --check-timeout."
         failure = failure or Failure("inconclusive", reason)

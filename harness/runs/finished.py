@@ -126,7 +126,7 @@ class FinishedRun:
 
 
 class RunInterrupted(KeyboardInterrupt):
-    """Ctrl-C or SIGTERM ended a run early. The cluster is removed, and what was recorded is judged.
+    """Ctrl-C or SIGTERM ended a run early. The cluster is removed, and what was recorded is checked.
 
     Attributes:
         finished: The run, for a caller that wants to keep it before it stops.

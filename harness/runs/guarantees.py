@@ -1,6 +1,6 @@
 """Finds out what a plan guarantees: either the system's guarantee table, or what the user declares.
 
-The guarantees decide which checkers judge a run, which faults it gets by default, and whether an anomaly is a bug.
+The guarantees decide which checkers check a run, which faults it gets by default, and whether an anomaly is a bug.
 
     find_guaranteed(test)     # {"durability"}: the guarantees whose violation would be a bug
     may_kill_all(test)      # whether the system is expected to survive that
@@ -15,7 +15,7 @@ from splitbrain.base import registry
 from splitbrain.base.errors import PlanError
 from splitbrain.guarantees.explain import RunGuarantees
 from splitbrain.guarantees.table import Break, GuaranteeTable
-from splitbrain.harness.judging import suites
+from splitbrain.harness.analysis import suites
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.plan import Plan
 from splitbrain.verdicts.fault_facts import find_facts
@@ -89,32 +89,32 @@ def guarantees_of(plan: Plan, system: System) -> RunGuarantees | None:
     if plan.nodes == 1:
         table = table.for_one_node()
     try:
-        judged = suites.judged_guarantees(plan.workload, table)
+        checked = suites.checked_guarantees(plan.workload, table)
     except PlanError:  # the workload is not installed here
-        judged = ()
+        checked = ()
     defaults = {option.name: option.default for option in system.options}
     settings = defaults | unprefix_options(plan.options, system.name)
     return RunGuarantees(
-        system=system.name, table=table, settings=settings, judged=judged, covers_all_faults=bool(declared)
+        system=system.name, table=table, settings=settings, checked=checked, covers_all_faults=bool(declared)
     )
 
 
-def find_judged(test: ResolvedTest) -> frozenset[str]:
+def find_checked(test: ResolvedTest) -> frozenset[str]:
     """Return the guarantees whose checkers decide the outcome of a test."""
-    judged: set[str] = set()
+    checked: set[str] = set()
     for checker in test.checkers:
         if checker.info.role == "guarantee":
-            judged.update(checker.info.judged)
-    return frozenset(judged)
+            checked.update(checker.info.checked)
+    return frozenset(checked)
 
 
-def judges_sessions(test: ResolvedTest) -> bool:
+def checks_sessions(test: ResolvedTest) -> bool:
     """Whether a checker of the test treats each process as one session."""
-    return not find_judged(test).isdisjoint(OF_SESSIONS)
+    return not find_checked(test).isdisjoint(OF_SESSIONS)
 
 
 def find_guaranteed(test: ResolvedTest, faults: Collection[str] | None = None) -> frozenset[str]:
-    """Return the guarantees that a test judges, except those that its settings give up under these faults.
+    """Return the guarantees that a test checks, except those that its settings give up under these faults.
 
     A system that declares nothing gives up nothing, except under a fault that voids all guarantees, and what its
     clients do not ask for. If the set is empty, the test can only find a crash or corruption.
@@ -126,13 +126,13 @@ def find_guaranteed(test: ResolvedTest, faults: Collection[str] | None = None) -
     kinds = test.plan.nemesis if faults is None else faults
     if any(find_facts(kind).voids_guarantees for kind in kinds):
         return frozenset()
-    judged = find_judged(test)
+    checked = find_checked(test)
     guarantees = guarantees_of(test.plan, test.system)
     if guarantees is None:
-        return judged if _asks_for_snapshots(test) else judged - OF_SNAPSHOTS
+        return checked if _asks_for_snapshots(test) else checked - OF_SNAPSHOTS
     names = guarantees.match_faults({kind: find_facts(kind) for kind in kinds})
     guaranteed = set()
-    for name in judged:
+    for name in checked:
         guarantee = find_covering([name], guarantees.guarantees)
         if guarantee == TRANSACTIONS and test.plan.level:
             guarantee = test.plan.level
@@ -201,7 +201,7 @@ def check_names(plan: Plan) -> None:
         raise PlanError(f"level: {describe_unknown(plan.level)}.")
     suites.check_guarantee_names(plan.check)
     for checker in suites.create_checkers([name for name in plan.check if not is_isolation_level(name)]):
-        if not checker.info.judged:
+        if not checker.info.checked:
             raise PlanError(
                 f"--check: {checker.info.name} is not a guarantee. It runs automatically; remove it from --check."
             )
@@ -225,7 +225,7 @@ def choose_workload(names: Sequence[str]) -> str | None:
 
 
 def choose_level(plan: Plan, system: System, workload: Workload) -> str:
-    """Return the level by which transactions are judged: the plan's, else the guaranteed one. "" is the strongest.
+    """Return the level by which transactions are checked: the plan's, else the guaranteed one. "" is the strongest.
 
     Raises:
         PlanError: The plan has a level, but its workload has no transactions.
@@ -253,12 +253,12 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
     names = plan.check
     model = workload.header(plan).model
     allowed = set(_build_table(plan, names).guarantees)
-    direct = {name for checker in _select_checkers(plan, workload, allowed) for name in checker.info.judged}
+    direct = {name for checker in _select_checkers(plan, workload, allowed) for name in checker.info.checked}
     for name in allowed - direct:
         if not _can_check(name, model):
             allowed.update(list_implied(name))
     chosen = _select_checkers(plan, workload, allowed)
-    covered = {name for checker in chosen for name in (checker.info.name, *checker.info.judged)}
+    covered = {name for checker in chosen for name in (checker.info.name, *checker.info.checked)}
 
     # For each other guarantee, the checker of that name.
     chosen += suites.create_checkers([name for name in names if name not in covered and _can_check(name, model)])
@@ -269,7 +269,7 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
 
         chosen.append(DurableAppends())
 
-    if not any(checker.info.judged for checker in chosen):
+    if not any(checker.info.checked for checker in chosen):
         hint = ""
         if EVENTUAL in names:
             hint = " Eventual consistency needs -w set or -w counter."
@@ -289,7 +289,7 @@ def _select_checkers(plan: Plan, workload: Workload, allowed: Collection[str]) -
     for checker in workload.checkers(plan):
         if isinstance(checker, Extra) and checker.info.name in plan.check:
             checker = checker.checker  # the user asked for it, so it is not just advisory
-        if all(find_covering([name], allowed) for name in checker.info.judged):
+        if all(find_covering([name], allowed) for name in checker.info.checked):
             selected.append(checker)
     return selected
 
@@ -303,14 +303,14 @@ def _can_check(name: str, model: str) -> bool:
     if name == "linearizability":
         return model in REGISTER_MODELS  # for other objects, the workload has a faster checker of its own
     [checker] = suites.create_checkers([name])
-    return suites.can_judge(checker, model)
+    return suites.can_check(checker, model)
 
 
 def find_untested_guarantees(test: ResolvedTest) -> dict[str, str]:
-    """Return the guarantees in `plan.check` that no checker of a test judges, each with options that would test it."""
-    guarantees, levels = find_tested(find_judged(test), level_of(test.plan.level) or STRICT)
+    """Return the guarantees in `plan.check` that no checker of a test checks, each with options that would test it."""
+    guarantees, levels = find_tested(find_checked(test), level_of(test.plan.level) or STRICT)
     # A stronger guarantee does not show that sessions moved between replicas.
-    guarantees -= set(OF_SESSIONS) - find_judged(test)
+    guarantees -= set(OF_SESSIONS) - find_checked(test)
     untested = {}
     guarantees.update(checker.info.name for checker in test.checkers)
     for name in test.plan.check:

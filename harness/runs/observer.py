@@ -17,7 +17,7 @@ class Observer:
         """The run begins. Nothing has been started yet."""
 
     def on_phase(self, name: str) -> None:
-        """A phase begins, from "provision" to "judge"."""
+        """A phase begins, from "provision" to "analyze"."""
 
     def on_cluster(self, cluster: Cluster) -> None:
         """The cluster is ready, and no client has used it yet."""

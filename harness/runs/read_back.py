@@ -1,4 +1,4 @@
-"""Reads what a run recorded back from the disk, and has it judged. `execute` and `splitbrain check` both do so."""
+"""Reads what a run recorded back from the disk, and has it checked. `execute` and `splitbrain check` both do so."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from pathlib import Path
 from splitbrain.archive.store import BLIND_SPOTS_FILE, Run
 from splitbrain.base.output import escape_unencodable
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.judging.judge import judge
-from splitbrain.harness.judging.loading import read_within
-from splitbrain.harness.judging.results import build_failed_result
-from splitbrain.harness.judging.run_facts import Failure, read_run_facts
+from splitbrain.harness.analysis.analyze import analyze
+from splitbrain.harness.analysis.loading import read_within
+from splitbrain.harness.analysis.results import build_failed_result
+from splitbrain.harness.analysis.run_facts import Failure, read_run_facts
 from splitbrain.harness.runs.guarantees import find_untested_guarantees, guarantees_of
 from splitbrain.harness.runs.monitors.catalogue import choose_monitors
 from splitbrain.harness.runs.repeat_command import repeat_command
@@ -21,16 +21,16 @@ from splitbrain.history.reader import read_history
 from splitbrain.verdicts.result import Result
 
 
-def read_and_judge(
+def read_and_check(
     test: Test, directory: Path, budget: Budget | None = None, *, failure: Failure | None = None, verify: str = "quick"
 ) -> tuple[History | None, Result]:
-    """Judge the history and the logs in a run directory, and write nothing.
+    """Check the history and the logs in a run directory, and write nothing.
 
     Args:
         directory: The run directory.
-        budget: The time for reading, judging and verifying; None for the plan's budget.
+        budget: The time for reading, checking and verifying; None for the plan's budget.
         failure: How the run itself failed, if it did.
-        verify: As for `judge`.
+        verify: As for `analyze`.
 
     Returns:
         The history, which is None if the run recorded none, and the result.
@@ -56,11 +56,11 @@ def read_and_judge(
         blind_spots=tuple(blind_spots),
         requirements=[pair for monitor in choose_monitors(test.plan) for pair in monitor.requirements.items()],
     )
-    return history, judge(history, test.checkers, budget, facts, verify=verify)
+    return history, analyze(history, test.checkers, budget, facts, verify=verify)
 
 
 def result_of_failure(test: Test, failure: Failure) -> Result:
-    """Return the result of a run that left nothing to judge."""
+    """Return the result of a run that left nothing to check."""
     return build_failed_result(
         test.plan, failure.outcome, escape_unencodable(failure.reason), repeat_command(test.plan)
     )
@@ -72,9 +72,9 @@ def find_unchecked(test: Test) -> list[str]:
         return []
     covered = set(test.plan.check)
     for checker in test.checkers:
-        covered.update(checker.info.judged)
+        covered.update(checker.info.checked)
     unchecked = []
     for checker in test.workload.checkers(test.plan):
         if checker.info.role == "guarantee":
-            unchecked += [name for name in checker.info.judged if name not in covered]
+            unchecked += [name for name in checker.info.checked if name not in covered]
     return unchecked

@@ -18,6 +18,7 @@ import msgspec
 from splitbrain.archive.store import Run
 from splitbrain.base import passwords, registry
 from splitbrain.base.errors import InfrastructureError, PlanError, SplitbrainError, suggest_name
+from splitbrain.harness.analysis import suites
 from splitbrain.harness.clients.choices import draw_choices
 from splitbrain.harness.clients.fresh_keys import UNSUPPORTED
 from splitbrain.harness.clients.programs import CHECK_CLIENT, CLIENT, with_client_programs
@@ -31,7 +32,6 @@ from splitbrain.harness.faults.catalogue import (
 )
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs, check_targets
 from splitbrain.harness.faults.targets import with_nodes_for_services
-from splitbrain.harness.judging import suites
 from splitbrain.harness.products.custom_server import CustomServer
 from splitbrain.harness.products.placeholders import refuse_in_client
 from splitbrain.harness.runs import guarantees
@@ -97,7 +97,7 @@ class Test:
     Attributes:
         plan: The plan, with every option filled in.
         system, workload, environment: The objects that the plan names.
-        checkers: The checkers that judge the history.
+        checkers: The checkers that check the history.
         base_image: For docker: the image that node images are built from.
         may_skip_clocks: Whether the clock faults are only defaults. If they would not affect the servers, the run then
             leaves them out instead of failing.
@@ -208,7 +208,7 @@ def resolve(
 
 
 def resolve_stored(run: Run) -> Test:
-    """Return the test of a stored run, to judge it again. Whether the test could run on this machine is not checked.
+    """Return the test of a stored run, to check it again. Whether the test could run on this machine is not checked.
 
     Raises:
         PlanError: Its workload or one of its checkers is not installed.
@@ -536,7 +536,7 @@ def _check_fit(test: Test) -> None:
         )
     if plan.stop_on_violation and not can_stop_early(test):
         names = ", ".join(checker.info.name for checker in test.checkers)
-        raise PlanError(f"The checkers of this run ({names}) judge only a finished run: leave out --stop-on-violation.")
+        raise PlanError(f"The checkers of this run ({names}) check only a finished run: leave out --stop-on-violation.")
     if plan.check:
         suites.require_fit(test.checkers, workload.header(plan).model, workload.operations)
     test.system.check_plan(plan)

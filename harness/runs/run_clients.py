@@ -7,7 +7,7 @@ from functools import partial
 from splitbrain.harness.clients.fresh_keys import UNSUPPORTED, FreshKeys
 from splitbrain.harness.clients.urls import is_program
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
-from splitbrain.harness.runs.guarantees import judges_sessions
+from splitbrain.harness.runs.guarantees import checks_sessions
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.unrecorded import UnrecordedClients
 from splitbrain.interfaces.protocols import Client, Cluster
@@ -29,7 +29,7 @@ class RunClients:
         self._cluster = cluster
         self._streams = streams
         # If a checker treats a process as one session, the process must keep its client program when it changes nodes.
-        self._hops = test.workload.hops or (is_program(plan.options) and judges_sessions(test))
+        self._hops = test.workload.hops or (is_program(plan.options) and checks_sessions(test))
         self.key_prefix = _choose_key_prefix(test, cluster, run_id)
         open_unrecorded = partial(self._open, Streams(plan.seed), hops=False, timeout_s=plan.op_timeout_s)
         self.unrecorded = UnrecordedClients(open_unrecorded, plan.op_timeout_s)

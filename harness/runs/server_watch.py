@@ -129,7 +129,7 @@ class ServerWatch:
         return leaves_no_majority(self.dead, self._cluster.nodes)
 
     def find_unexcused_exit(self, events: Sequence[Op]) -> ServerExit | None:
-        """Return the first exit that is a violation, judging by the history so far."""
+        """Return the first exit that is a violation, checking by the history so far."""
         exits = [end for end in self.list_exits() or () if end.code is not None and not end.is_normal]
         if not exits:
             return None
@@ -152,7 +152,7 @@ class ServerWatch:
 
     @property
     def restart_s(self) -> float:
-        """How long a restart may take, judging by the first start; 0 if a limit says so instead."""
+        """How long a restart may take, checking by the first start; 0 if a limit says so instead."""
         if self._system.lifecycle.recovery.kind == "set":
             return 0.0
         return RESTART_FACTOR * (self._history_began_s - self._created_s)

@@ -22,7 +22,7 @@ from typing import Final, Literal, NamedTuple
 from splitbrain.harness.shrink.suspects import Excerpt, Suspect, cut_around
 
 TrialOutcome = Literal["same", "other", "none", "unknown"]
-"""Whether a run showed the same anomaly, only another one, or none. "unknown": it could not be made or judged."""
+"""Whether a run showed the same anomaly, only another one, or none. "unknown": it could not be made or checked."""
 RUNS_MAX: Final = 10
 """The most runs of one excerpt."""
 CONFIRMING_FAILURES: Final = 5
@@ -37,7 +37,7 @@ RARE_SHARE: Final = 0.3
 SIGNIFICANCE: Final = 0.05
 """The largest p-value at which a fault counts as needed."""
 UNKNOWN_MAX: Final = 3
-"""The experiments end after this many runs in a row that could not be made or judged."""
+"""The experiments end after this many runs in a row that could not be made or checked."""
 
 
 @dataclass
@@ -45,7 +45,7 @@ class TrialCount:
     """The runs of one plan.
 
     Attributes:
-        runs: How many were judged.
+        runs: How many were checked.
         failures: How many of them showed the anomaly.
         others: How many showed only another one.
         running: How many are under way.

@@ -6,8 +6,8 @@
         run_plan({"nodes": 3, "nemesis": ["kill"], "seed": 7}).assert_valid()
 
     @simulate(nodes=3, nemesis=("partition",), seeds=50)
-    def test_the_store_is_linearizable(judged):
-        judged.assert_valid()
+    def test_the_store_is_linearizable(checked):
+        checked.assert_valid()
 
 Like the command line, this package is an entry point and may import the rest of splitbrain. This file imports
 nothing, because pytest loads the plugin beside it into every session.

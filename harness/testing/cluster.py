@@ -1,4 +1,4 @@
-"""Gives a test a running cluster and its faults, records the test's own calls, and judges them.
+"""Gives a test a running cluster and its faults, records the test's own calls, and checks them.
 
     with cluster.partition("n1"):
         with cluster.record("write", "k", 1):
@@ -230,7 +230,7 @@ class DrivenRun:
         self._wait_for(self._loop)
 
     def finish(self) -> FinishedRun:
-        """End the run, and return it once it is judged and kept. Further calls return the same."""
+        """End the run, and return it once it is checked and kept. Further calls return the same."""
         _resolve_once(self._main_phase_ended)
         _resolve_once(self._test_ended)
         return self._finished.result()

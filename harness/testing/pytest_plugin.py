@@ -1,11 +1,11 @@
 """The pytest plugin: gives a test real servers, or runs it under `@simulate` once for each seed.
 
 A test with the mark `cluster` receives running servers as the fixture `cluster` (`cluster.py`). When its body has
-ended, the run is judged, and the test fails unless the run is valid.
+ended, the run is checked, and the test fails unless the run is valid.
 
     pytest --splitbrain-seeds 200
 
-A test under `@simulate` receives the finished run as the fixture `judged`. If the test fails and the run has a
+A test under `@simulate` receives the finished run as the fixture `checked`. If the test fails and the run has a
 violation, the run is shrunk, and the report shows the anomaly, the counterexample and the command that repeats this
 seed.
 
@@ -120,7 +120,7 @@ def _add_fixtures(manager: pytest.PytestPluginManager) -> None:
     """Add the fixtures whose names no earlier plugin uses. Later plugins and conftest.py override ours anyway."""
     taken = {name for plugin in manager.get_plugins() for name in _list_fixtures(plugin)}
     fixtures = ModuleType("splitbrain-fixtures")
-    for function in (judged, cluster):
+    for function in (checked, cluster):
         if function.__name__ not in taken:
             setattr(fixtures, function.__name__, pytest.fixture(function))
     manager.register(fixtures)
@@ -148,10 +148,10 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     simulation: SimulateArguments | None = getattr(metafunc.function, MARK, None)
     if simulation is None:
         return
-    if "judged" not in metafunc.fixturenames:
-        raise pytest.UsageError(f"{metafunc.function.__name__}: a test under @simulate takes `judged`.")
+    if "checked" not in metafunc.fixturenames:
+        raise pytest.UsageError(f"{metafunc.function.__name__}: a test under @simulate takes `checked`.")
     seeds = _choose_seeds(metafunc.config, simulation)
-    metafunc.parametrize("judged", seeds, indirect=True, ids=[f"seed-{seed}" for seed in seeds])
+    metafunc.parametrize("checked", seeds, indirect=True, ids=[f"seed-{seed}" for seed in seeds])
 
 
 def _choose_seeds(config: pytest.Config, simulation: SimulateArguments) -> list[int]:
@@ -198,7 +198,7 @@ def _can_restart(config: pytest.Config) -> bool:
     return is_pytest and list(config.invocation_params.args) == sys.argv[1:]
 
 
-def judged(request: pytest.FixtureRequest) -> FinishedRun:
+def checked(request: pytest.FixtureRequest) -> FinishedRun:
     """The finished run of this test's seed. A run outside the simulation is kept in the store, with its logs."""
     from splitbrain.archive.store import default_store
     from splitbrain.harness.runs import cpu_limit
@@ -206,7 +206,7 @@ def judged(request: pytest.FixtureRequest) -> FinishedRun:
     from splitbrain.harness.testing.plans import allow_if_file, run_plan
 
     if not hasattr(request.function, MARK):
-        pytest.fail("The fixture `judged` needs @simulate on the test.", pytrace=False)
+        pytest.fail("The fixture `checked` needs @simulate on the test.", pytrace=False)
     simulation: SimulateArguments = getattr(request.function, MARK)
     fields = {**simulation.fields, "seed": request.param}
     cpu_limit.error_output = request.config.stash[TERMINAL]
@@ -239,7 +239,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> None:
 
 
 def cluster(request: pytest.FixtureRequest) -> Iterator[DrivenCluster]:
-    """Real servers and their faults, as the mark `cluster` describes them. The test's recorded calls are judged."""
+    """Real servers and their faults, as the mark `cluster` describes them. The test's recorded calls are checked."""
     from splitbrain.archive.store import default_store
     from splitbrain.harness.testing.cluster import DrivenCluster, DrivenRun, resolve_for_test
 
@@ -282,7 +282,7 @@ def _read_cluster_mark(request: pytest.FixtureRequest) -> dict[str, Any]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
-    """Judge what a test did with its `cluster`. If the test has failed by itself, add the verdict to its report."""
+    """Check what a test did with its `cluster`. If the test has failed by itself, add the verdict to its report."""
     __tracebackhide__ = True
     run = item.stash.get(DRIVEN_RUN, None)
     try:
@@ -331,7 +331,7 @@ def _find_run(item: pytest.Item) -> FinishedRun | None:
     if not hasattr(function, MARK):
         return None
     fixtures = getattr(item, "funcargs", None) or {}
-    finished: FinishedRun | None = fixtures.get("judged")
+    finished: FinishedRun | None = fixtures.get("checked")
     return finished
 
 

@@ -34,7 +34,7 @@ def simulate(
     first_seed: int = 1,
     **plan: Any,
 ) -> Callable[[F], F]:
-    """Run the test once for each seed, and pass it the finished run as `judged`.
+    """Run the test once for each seed, and pass it the finished run as `checked`.
 
     Args:
         system, workload: Registered names, or objects of your own. A system may also be the path of a Python file,

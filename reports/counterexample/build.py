@@ -8,7 +8,7 @@
 4. Choose the simplest example of the most serious group (`examples.py`).
 5. Name the smallest explanation of that example (`explanation.py`).
 6. Select the faults and elections that have to do with the example (`relations.py`), and number them (`moments.py`).
-7. Put into words whether the judge has found it to be a bug.
+7. Put into words whether the analysis has found it to be a bug.
 """
 
 from __future__ import annotations

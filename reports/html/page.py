@@ -444,7 +444,7 @@ def _describe_levels(verdicts: Sequence[Verdict], gaps: Sequence[Gap]) -> dict[s
 
 
 def _describe_run(content: Content) -> dict[str, Any]:
-    """Return the values for the sections on how the run was made and judged."""
+    """Return the values for the sections on how the run was made and checked."""
     result = content.result
     return {
         "commands": content.commands,

@@ -48,7 +48,7 @@ from splitbrain.reports.text import (
 
 PHASES: Final = (
     "provision", "set up", "main", "heal", "recover", "quiet", "final reads", "confirm", "collect logs", "tear down",
-    "judge", "report",
+    "analyze", "report",
 )  # fmt: skip
 """The phases of a run, in order. Any other phase is appended when it begins."""
 PLAIN_NS: Final = 5_000_000_000
@@ -355,7 +355,7 @@ class LivePanel:
         rows += self._draw_nodes()
         rows += self._draw_faults(inner_width)
         step = self._step
-        if step.title:  # during setup and judging
+        if step.title:  # during setup and checking
             rows = _pad([_one_line(step.title), _one_line(step.line)], len(rows))
         body = Group(self._draw_phases(inner_width), self._draw_progress(inner_width), *rows)
         return Panel(body, width=width, border_style="dim", padding=(0, 1))

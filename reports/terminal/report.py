@@ -457,12 +457,12 @@ class _ReportWriter:
         yield from self._wrapper.label("change", sanitize(advice, SENTENCE_LIMIT), "bold", max_lines=3)
 
     def _format_notes(self) -> Iterator[Text]:
-        """List the caveats of the verdict, and the definition that each violation was judged by."""
+        """List the caveats of the verdict, and the definition that each violation was checked by."""
         result = self._result
         label = self._wrapper.label
         for verdict in flatten_verdicts(result.verdicts):
             if verdict.answer == "invalid" and verdict.definition:
-                yield from label("judged", f"by {sanitize(verdict.definition, SENTENCE_LIMIT)}", max_lines=2)
+                yield from label("checked", f"by {sanitize(verdict.definition, SENTENCE_LIMIT)}", max_lines=2)
             if verdict.not_rechecked:
                 note = f"{sanitize(verdict.checker, LABEL_LIMIT)}: {describe_missing_recheck(verdict)}"
                 yield from label("note", note, max_lines=2)

@@ -254,7 +254,7 @@ def list_findings(run: LoadedRun) -> Tab:
         title = f"{verdict.checker}: {verdict.answer}"
         summary = summarize_verdict(verdict)
         items.append(Item(f"{title}. {summary}", style="dim", details=[title, summary]))
-    return _make_tab(items, empty="No checker judged this run.")
+    return _make_tab(items, empty="No checker checked this run.")
 
 
 def list_operations(run: LoadedRun) -> Tab:

@@ -1,7 +1,7 @@
 """The index of a store: `store/index.jsonl`, one line per run.
 
 Every run directory holds its own line in `record.jsonl`. So the index can be rebuilt at any time by joining these
-files, and adding a run appends a few hundred bytes. A run that is judged again appends another line, and
+files, and adding a run appends a few hundred bytes. A run that is checked again appends another line, and
 the last one counts.
 
     add(store, [record])

@@ -30,7 +30,7 @@ class Job:
 
     Attributes:
         store: The job's store.
-        records: The records of its judged runs.
+        records: The records of its checked runs.
         manifests: The manifests of its campaigns, by directory.
         unreadable: The directories that have neither.
     """

@@ -1,7 +1,7 @@
 """Copies the runs of several stores into one, so that the jobs of a CI pipeline get one summary.
 
 A job's store may be used night after night, and a summary may be repeated. So this module decides which directories of
-each job belong to the night, and which jobs are stale or absent. `evidence.py` judges the result.
+each job belong to the night, and which jobs are stale or absent. `evidence.py` checks the result.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ def merge_night(
     marks: Sequence[KnownFinding] = (),
     only_new_fails: bool = False,
 ) -> MergedNight:
-    """Copy the judged runs of the sources into a store as one night.
+    """Copy the checked runs of the sources into a store as one night.
 
     Args:
         store: Has the earlier nights.
@@ -71,7 +71,7 @@ def merge_night(
     all_jobs = [_read_newest(source, store, counted) for source in dict.fromkeys(sources)]
     if not any(job.directories for job in all_jobs):
         raise UsageError(
-            f"There is no judged run in {', '.join(map(str, sources))}. Name the stores that the jobs wrote."
+            f"There is no checked run in {', '.join(map(str, sources))}. Name the stores that the jobs wrote."
         )
 
     # A job is fresh if it has something that no summary has counted, and stale if it belongs to an earlier night.

@@ -6,7 +6,7 @@
         certificates/  product.json (version and image of a product)  clients.log (what client libraries logged)
     store/<system>-<workload>/latest and store/latest link to the newest.
 
-Everything that judges or reports starts from such a directory, never from memory, so that a stored run can be judged
+Everything that checks or reports starts from such a directory, never from memory, so that a stored run can be checked
 again. `history.jsonl` is the one file that grows in place; all others are written atomically. Once the run is over,
 `history.jsonl.gz` takes its place.
 
@@ -56,7 +56,7 @@ NO_ACCESS_TO_LOGS: Final = "no-access-to-logs"
 MISSING_LOG: Final = "missing.txt"
 """Takes the place of a node's log that could not be collected, and holds the reason."""
 BLIND_SPOTS_FILE: Final = "blind_spots.txt"
-"""In a run that had blind spots: one sentence a line. Another machine may judge the run again."""
+"""In a run that had blind spots: one sentence a line. Another machine may check the run again."""
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,7 @@
     │   ├── PlanError                         a plan names something unknown or has a wrong type
     │   │   └── PluginImportError             a plugin or its driver cannot be imported
     │   └── HistoryError                      a history file is missing or has a broken line
-    ├── BudgetError                      2    time ran out before there was anything to judge
+    ├── BudgetError                      2    time ran out before there was anything to check
     ├── InfrastructureError            255    Docker, SSH, an image or a node failed
     │   ├── SetupError                        the system under test did not become ready
     │   ├── UndoError                         a change could not be undone, and may still be in effect
@@ -49,7 +49,7 @@ class HistoryError(UsageError):
 
 
 class BudgetError(SplitbrainError):
-    """Time ran out before there was anything to judge."""
+    """Time ran out before there was anything to check."""
 
     exit_code = 2
 

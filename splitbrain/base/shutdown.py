@@ -1,7 +1,7 @@
 """Ends the program within ten seconds of SIGTERM, whatever it is doing.
 
 Signal handlers start the graceful shutdown: they raise KeyboardInterrupt or cancel the run, which is then torn down,
-judged and reported. But handlers run only between two instructions of the main thread, and the shutdown can hang in a
+checked and reported. But handlers run only between two instructions of the main thread, and the shutdown can hang in a
 library call, an image build or an unreachable machine. So a watchdog thread, woken by `signal.set_wakeup_fd`, exits the
 process after ENDS_S. By then the history is on disk, and any leftover resource is in the ledger
 (`splitbrain.base.ledger`) or carries our label.

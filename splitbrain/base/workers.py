@@ -4,7 +4,7 @@ The workers of a standard pool hold both ends of their task pipe, so they never 
 harness they would wait forever.
 
     with workers(jobs) as pool:
-        futures = [pool.submit(judge, history) for history in histories]
+        futures = [pool.submit(check, history) for history in histories]
 
 Workers are spawned, not forked, so that the parent's open files do not leak into a run.
 

@@ -47,9 +47,9 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
         return " | ".join(part for part in (settings, faults, self.workload) if part)
 
 
-def choose_cells(table: GuaranteeTable, judged: Mapping[str, Sequence[str]]) -> list[Cell]:
-    """Choose rows that cover every pair and reason. `judged` lists the guarantees that each workload checks."""
-    cells = list(_list_all_cells(table, judged))
+def choose_cells(table: GuaranteeTable, checked: Mapping[str, Sequence[str]]) -> list[Cell]:
+    """Choose rows that cover every pair and reason. `checked` lists the guarantees that each workload checks."""
+    cells = list(_list_all_cells(table, checked))
     # This is greedy set cover. Each pair or reason is one bit, and a cell's mask has the bits that it covers.
     bit_numbers: dict[Any, int] = {}
     masks = [_coverage_mask(cell, bit_numbers) for cell in cells]
@@ -80,13 +80,13 @@ def build_cell(
     )
 
 
-def _list_all_cells(table: GuaranteeTable, judged: Mapping[str, Sequence[str]]) -> Iterator[Cell]:
+def _list_all_cells(table: GuaranteeTable, checked: Mapping[str, Sequence[str]]) -> Iterator[Cell]:
     names = list(table.dimensions)
     for values in product(*table.dimensions.values()):
         configuration = dict(zip(names, values, strict=True))
         if not table.possible(configuration):
             continue
-        for faults, (workload, guarantees) in product(table.faults, judged.items()):
+        for faults, (workload, guarantees) in product(table.faults, checked.items()):
             yield build_cell(table, guarantees, workload, configuration, sorted(faults))
 
 

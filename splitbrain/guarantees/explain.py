@@ -53,7 +53,7 @@ class RunGuarantees:
         system: The name of the system.
         table: What it guarantees with which settings.
         settings: The value of each of its options, by the system's own names.
-        judged: The guarantees by which the run's workload is judged. Others do not count against a stronger one: a
+        checked: The guarantees by which the run's workload is checked. Others do not count against a stronger one: a
             session that stays with the primary reads its own writes, whatever standbys answer.
         covers_all_faults: Whether the table also speaks of the faults that it does not mention, as `--check` does.
     """
@@ -61,7 +61,7 @@ class RunGuarantees:
     system: str
     table: GuaranteeTable
     settings: Mapping[str, Setting]
-    judged: Collection[str] = ()
+    checked: Collection[str] = ()
     covers_all_faults: bool = False
 
     @property
@@ -166,7 +166,7 @@ class RunGuarantees:
         if not status.holds:
             return status
         for weaker in list_implied(guarantee):
-            if weaker != source and weaker in declared and weaker in self.judged:
+            if weaker != source and weaker in declared and weaker in self.checked:
                 weaker_status = self.table.status(configuration, faults, weaker, kind)
                 if not weaker_status.holds:
                     return weaker_status

@@ -102,7 +102,7 @@ class GuaranteeTable:
         faults: Fault types to run, alone and together ("partition+kill"), beside the usual ones and those
             that a break names.
         workloads: The workloads that test the guarantees.
-        guarantees: What the system guarantees. Each is named after the checker that judges it.
+        guarantees: What the system guarantees. Each is named after the checker that checks it.
         durability: The one of these that rules out the loss of acknowledged writes.
         isolation: The level that its transactions keep, or the level for each value of the dimension `isolation`.
         possible: Says whether the system accepts a configuration. By default, it accepts all.

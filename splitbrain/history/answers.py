@@ -41,7 +41,7 @@ class AnswerCheck:
         """Return a client's completion `op`, or an `info` instead if it does not fit the invocation."""
         try:
             problem = self._describe_misfit(invocation, op)
-            if problem:  # judge the answer again as it will be recorded, where a tuple is a list
+            if problem:  # check the answer again as it will be recorded, where a tuple is a list
                 problem = self._describe_misfit(_as_recorded(invocation), _as_recorded(op))
         except (TypeError, ValueError, OverflowError):
             problem = f"the answer to {op.f} is not JSON"

@@ -1,6 +1,6 @@
 """What the audits of the replicas saw. Each is an event of the history (`servers.py`).
 
-`harness/runs/audit.py` makes the audits, and `harness/health/replicas.py` judges them.
+`harness/runs/audit.py` makes the audits, and `harness/health/replicas.py` checks them.
 """
 
 from __future__ import annotations

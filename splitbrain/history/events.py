@@ -81,7 +81,7 @@ class Events(Sequence[Op]):
     def _decode(self, block: int) -> list[Op]:
         checkpoint()
         if self._read_stamp() != self._stamp:
-            raise HistoryError(f"{self._path}: the file was changed while it was judged.")
+            raise HistoryError(f"{self._path}: the file was changed while it was checked.")
         # Threads and forked processes share the file's position, so each read says where it begins.
         start = self._starts[block]
         ops = _OPS.decode_lines(os.pread(self._descriptor, self._ends[block] - start, start))

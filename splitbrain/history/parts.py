@@ -50,7 +50,7 @@ _DECODER: Final = msgspec.json.Decoder(Op)
 
 
 def estimate_mebibytes(history_bytes: int) -> int:
-    """Estimate the memory that it takes to judge a history of this uncompressed size as a whole."""
+    """Estimate the memory that it takes to check a history of this uncompressed size as a whole."""
     return math.ceil(history_bytes * MEMORY_PER_BYTE / 2**20)
 
 
@@ -151,7 +151,7 @@ class Parts:
         return sum(chunk.length for chunk in self._chunks[number]) + len(self._unwritten[number])
 
     def estimate_mebibytes(self, number: int) -> int:
-        """Estimate the memory that it takes to judge a part."""
+        """Estimate the memory that it takes to check a part."""
         return math.ceil(self.count_bytes(number) * PART_MEMORY_PER_BYTE / 2**20)
 
     def read(self, number: int) -> Part:

@@ -528,7 +528,7 @@ def _read_text(path: Path, raw: bytes) -> _ParsedFile:
         raise _LineError(error.line, error) from error
     if not parsed.events:
         last_line = text.rstrip().count("\n") + 1
-        raise _LineError(last_line, "this log of Jepsen ends before any operation, so there is nothing to judge")
+        raise _LineError(last_line, "this log of Jepsen ends before any operation, so there is nothing to check")
     header = Header(fail_cas="mismatch") if parsed.is_porcupines else Header()
     truncated = "" if parsed.cut_line is None else describe_truncation(path, parsed.cut_line, len(parsed.events))
     return _ParsedFile(

@@ -7,7 +7,7 @@ ends an operation and begins its next:
     p0: a write ends at 5 ms, and a read begins        p1: a read ends at 5 ms, and a write begins
 
 If two processes turn at one moment, that is a *tie*. One of them went first, and the history does not say which.
-`harness/judging/equal_times.py` judges such histories.
+`harness/analysis/equal_times.py` checks such histories.
 """
 
 from __future__ import annotations

@@ -482,7 +482,7 @@ def find_functions(model: str) -> Functions:
         return MODELS[model]
     try:
         declared = registry.load("models", model)
-    except PlanError:  # the unknown model is reported when the history is judged
+    except PlanError:  # the unknown model is reported when the history is checked
         return {}
     return dict.fromkeys(getattr(declared, "fs", ()), _UNCONSTRAINED)  # and so is one that is no `Model`
 

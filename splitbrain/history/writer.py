@@ -1,8 +1,8 @@
 """Exports a history as JSON lines (our own format) or as Jepsen's EDN.
 
 In EDN, keys are written as `[key value]`, as in Jepsen's independent tests. EDN has no header. If the operations alone
-would be judged differently, the first line is a comment with the header, which other tools skip. Reading an export back
-gives the same operations and the same verdict.
+would be checked differently, the first line is a comment with the header, which other tools skip. Reading an export
+back gives the same operations and the same verdict.
 
 Limits: strings are written as EDN strings, except for `:type`, `:f`, `:nemesis` and the functions of transaction steps.
 """

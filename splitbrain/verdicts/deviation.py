@@ -1,6 +1,6 @@
 """The smallest explanation of a violation: one thing that a system may have done wrong.
 
-`harness/judging/deviations.py` finds it, and a counterexample names it.
+`harness/analysis/deviations.py` finds it, and a counterexample names it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What a fault type does, as far as checkers and reports need to know it. They know no fault by its name.
 
-A `FaultKind` declares these facts. A run writes those of its kinds to `faults.json`, so that it can be judged and shown
-where its plugins are missing:
+A `FaultKind` declares these facts. A run writes those of its kinds to `faults.json`, so that it can be checked and
+shown where its plugins are missing:
 
     {"bitrot": {"summary": "flip bits in files", "effect": "kills", "damage": "permanent"}}
 
@@ -187,7 +187,7 @@ def read_facts(directory: Path) -> dict[str, FaultFacts]:
 
 
 def require_facts(directory: Path, kinds: Iterable[str]) -> None:
-    """Refuse to judge a run without the facts of its faults. What they excuse would count as a violation.
+    """Refuse to check a run without the facts of its faults. What they excuse would count as a violation.
 
     Raises:
         UsageError: Neither the run directory nor the registry has the facts of one of these kinds.
@@ -198,6 +198,6 @@ def require_facts(directory: Path, kinds: Iterable[str]) -> None:
             file = directory / FAULTS_FILE
             state = "damaged" if file.exists() else "missing"
             raise UsageError(
-                f"{file} is {state}, and the fault {kind!r} is not installed, so the run cannot be judged."
+                f"{file} is {state}, and the fault {kind!r} is not installed, so the run cannot be checked."
                 " Restore the file, or add --plugin FILE."
             )

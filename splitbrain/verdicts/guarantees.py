@@ -15,7 +15,7 @@ Biswas and Enea (OOPSLA 2019), and after them dbcop and AWDIT, make sessions a p
 is `monotonic-read-committed` here, their read atomic is `strong-session-read-atomic`, and their causal is `causal`.
 
 Repeatable read is serializability that allows phantoms. The two differ only where transactions read ranges or
-predicates, so it is judged on request and is not one of `LEVELS`.
+predicates, so it is checked on request and is not one of `LEVELS`.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ REPEATABLE: Final = (
     Level("strong-session-repeatable-read", SERIAL, SESSION, allows_phantoms=True),
     Level("strong-repeatable-read", SERIAL, REAL_TIME, allows_phantoms=True),
 )
-_JUDGED: Final = {level.name: level for level in (*LEVELS, *REPEATABLE)}
+_CHECKED: Final = {level.name: level for level in (*LEVELS, *REPEATABLE)}
 SYNONYMS: Final = {
     "strong-session-monotonic-atomic-view": "monotonic-read-committed",
     "strong-session-causal": "causal",
@@ -132,17 +132,17 @@ def level_of(names: str | Iterable[str]) -> Level | None:
     if isinstance(names, str):
         names = [names]
     for name in names:
-        level = _JUDGED.get(SYNONYMS.get(name, name))
+        level = _CHECKED.get(SYNONYMS.get(name, name))
         if level is not None:
             return level
     return None
 
 
 def describe_unknown(name: str) -> str:
-    """Explain why this level cannot be judged, and what to choose instead. The text has no full stop."""
+    """Explain why this level cannot be checked, and what to choose instead. The text has no full stop."""
     if name in NEXT_WEAKER:
         return f"splitbrain cannot decide the isolation level {name}; it implies {NEXT_WEAKER[name]}, so choose that"
-    return f"there is no isolation level {name!r}; choose one of {', '.join(_JUDGED)}"
+    return f"there is no isolation level {name!r}; choose one of {', '.join(_CHECKED)}"
 
 
 def list_broken_levels(strength: int, order: int) -> list[Level]:
@@ -268,16 +268,16 @@ def is_only_presumed(guarantee: str, broken: Sequence[str]) -> bool:
     return "fenced-lock" in broken and guarantee != "fenced-lock"
 
 
-def find_tested(judged: Iterable[str], level: Level) -> tuple[set[str], set[str]]:
+def find_tested(checked: Iterable[str], level: Level) -> tuple[set[str], set[str]]:
     """Return the guarantees and the isolation levels that a run tests, with all that these imply.
 
     Args:
-        judged: The guarantees of its checkers.
-        level: The one by which it judges transactions.
+        checked: The guarantees of its checkers.
+        level: The one by which it checks transactions.
     """
     guarantees: set[str] = set()
     levels: set[str] = set()
-    for name in judged:
+    for name in checked:
         if name == TRANSACTIONS:
             levels.update(_walk_down(level.name, ISOLATION))
             if level == STRICT:

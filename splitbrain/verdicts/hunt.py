@@ -36,7 +36,7 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
         counterexample_headline: The headline of that round's counterexample.
         guaranteed: True if it breaks a declared guarantee; None if the system does not say.
         round: The number of that round, from 1.
-        found_s: Seconds from the beginning of the hunt until that round was judged.
+        found_s: Seconds from the beginning of the hunt until that round was checked.
         means: The faults that took effect in that round, and its unusual values, in words.
         rounds: How many rounds showed it.
         run: The directory of that round.

@@ -1,6 +1,6 @@
 """The result of a run, as stored in `verdict.json`. Its schema is docs/reference/verdict.schema.json.
 
-It depends only on the plan and on what the run recorded, so judging a stored run again gives the same bytes.
+It depends only on the plan and on what the run recorded, so checking a stored run again gives the same bytes.
 Wall-clock times go to `log.jsonl` instead.
 """
 

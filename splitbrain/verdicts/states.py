@@ -1,8 +1,8 @@
-"""Works out which guarantees a run kept, which it broke, and which were not judged.
+"""Works out which guarantees a run kept, which it broke, and which were not checked.
 
 The guarantees form two lattices, one for single objects and one for transactions. Keeping one implies keeping the
 weaker ones, and breaking one breaks the stronger ones. So a few verdicts decide many of them, and `find_undecided`
-names those that are still worth judging.
+names those that are still worth checking.
 
     states = find_level_states(result.verdicts)
     states["causal-convergent"]      # LevelState("broken", "broken below")
@@ -47,7 +47,7 @@ def choose_lattice(verdicts: Sequence[Verdict]) -> Lattice:
 def find_level_states(verdicts: Sequence[Verdict]) -> dict[str, LevelState]:
     """Return what is known of each level of the verdicts' lattice, from the verdicts and from what the levels imply."""
     levels = choose_lattice(verdicts)
-    states = {level: LevelState("unknown", "not judged") for level in levels}
+    states = {level: LevelState("unknown", "not checked") for level in levels}
     if levels is ISOLATION:
         states.update(_list_isolation_states(verdicts))
     else:
@@ -89,7 +89,7 @@ def find_undecided(states: Mapping[str, LevelState]) -> Iterator[str]:
 
 
 def _find_broken_by_shared_order(verdicts: Sequence[Verdict]) -> set[str]:
-    """Return the session guarantees that were judged by one order of writes for all sessions, in a check that failed.
+    """Return the session guarantees that were checked by one order of writes for all sessions, in a check that failed.
 
     The levels above ask less of that order, and may still hold. If p0 writes 1, then p1 writes 2, and p2 reads 2 and 1,
     reads are not monotonic in real time, yet the history is sequentially consistent.

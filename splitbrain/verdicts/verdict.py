@@ -3,7 +3,7 @@
 `valid < unknown < invalid`; merging takes the worst. Every definite verdict carries a certificate, and every invalid
 one names the fewest operations that show it, in a sentence that a newcomer understands.
 
-Sentences and the checker's name are for people. Code reads the other fields, which hold all that the judge and the
+Sentences and the checker's name are for people. Code reads the other fields, which hold all that the analysis and the
 reports need. So a stored run can be shown where its checker is not installed.
 """
 
@@ -245,12 +245,12 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
         is_refuted: Whether the answer was withdrawn, because the verifier refuted its certificate.
         parts: Verdicts of the parts of a composed checker.
         role: What the answer means for the outcome: "guarantee", "advisory", "measure" or "coverage".
-        guarantees: The answer for each guarantee that was judged, the most general one first.
-        title: What was judged, in words; "" if the names of the guarantees say it.
+        guarantees: The answer for each guarantee that was checked, the most general one first.
+        title: What was checked, in words; "" if the names of the guarantees say it.
         level: The isolation level that was checked; "" if the verdict is not about one.
-        definition: By which definition it was judged, in words, where there are several.
+        definition: By which definition it was checked, in words, where there are several.
         shared_order: Whether that definition asks for one order of writes for all sessions.
-        per_key: Whether each key was judged by itself, with at most one anomaly.
+        per_key: Whether each key was checked by itself, with at most one anomaly.
         undecided_keys: The keys that could not be decided, at most 100.
         kinds: How reports describe its anomalies, including its parts' anomalies.
         symptoms: How its violation looks to the clients, the most telling first.
@@ -295,7 +295,7 @@ def flatten_verdicts(verdicts: Iterable[Verdict]) -> Iterator[Verdict]:
 
 
 def answers_by_guarantee(verdicts: Iterable[Verdict]) -> dict[str, Answer]:
-    """Collect the answer for each guarantee. Where several checkers judged one, the worst answer counts."""
+    """Collect the answer for each guarantee. Where several checkers checked one, the worst answer counts."""
     answers: dict[str, Answer] = {}
     for verdict in flatten_verdicts(verdicts):
         for guarantee, answer in verdict.guarantees.items():

@@ -36,7 +36,7 @@ class SqlByUrl(UrlClients, sb.Sql):
     """A subclass also inherits from the clients of a dialect.
 
     Attributes:
-        levels: The level by which each value of `--isolation` is judged.
+        levels: The level by which each value of `--isolation` is checked.
         is_primary: A query that says whether the server takes writes.
     """
 

@@ -11,7 +11,7 @@ STORE = RunConfiguration("store", "register", "sim")
 
 
 def make_run(store: Path, day: int, anomaly: str = "lost-write", size: int = 1000) -> Record:
-    """A judged run of one day of October, with files, a directory, and a link that leads out of it."""
+    """A checked run of one day of October, with files, a directory, and a link that leads out of it."""
     record = Record(
         run=f"store-register/202010{day:02}T020000-00000{day % 10}",
         at=f"2020-10-{day:02}T02:00:00+00:00",

@@ -99,7 +99,7 @@ class Probe(Case[int]):
             os.kill(os.getppid(), signal.SIGKILL)
             time.sleep(600)
         if self.act == "hang":
-            context.watchdog._connection.send(HardLimit("judge", 0.2))  # type: ignore[attr-defined]  # reaches inside
+            context.watchdog._connection.send(HardLimit("analyze", 0.2))  # type: ignore[attr-defined]  # reaches inside
         if self.act in ("hang", "sleep"):
             time.sleep(600)
         if self.act == "raise":

@@ -4,8 +4,8 @@ from splitbrain.base.deadline import checkpoint
 from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
-from splitbrain.harness.judging.results import sum_up_history
-from splitbrain.harness.judging.verifying import verify_verdicts
+from splitbrain.harness.analysis.results import sum_up_history
+from splitbrain.harness.analysis.verifying import verify_verdicts
 from splitbrain.history import Header, History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 

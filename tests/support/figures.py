@@ -60,7 +60,7 @@ class _Span(NamedTuple):
 
 
 def measure(history: History, result: Result) -> Figures:
-    """Measure one judged run."""
+    """Measure one checked run."""
     writes, stale = _find_acknowledged(history.events)
     windows = [window for window in fault_windows(history.events) if window.stop_ns is not None]
     measures: dict[str, float] = {}

@@ -49,7 +49,7 @@ def check_json(capsys: pytest.CaptureFixture[str], path: Path | str, *options: s
 
 
 def without_measures(result: dict[str, Any]) -> dict[str, Any]:
-    """Select what must be equal however a history is judged: all but certificates and times."""
+    """Select what must be equal however a history is checked: all but certificates and times."""
     verdict, statistics = result["verdicts"]
     names = ("outcome", "headline", "reason", "counts", "duration_ns", "truncated", "findings")
     return {

@@ -208,7 +208,7 @@ def verdicts_of(anomalies: Sequence[Anomaly]) -> tuple[Verdict, ...]:
 
 
 def about(guarantee: str, answer: Answer, **fields: Any) -> Verdict:
-    """The verdict of a checker that judges one guarantee."""
+    """The verdict of a checker that checks one guarantee."""
     return Verdict(guarantee, answer, guarantees={guarantee: answer}, **fields)
 
 

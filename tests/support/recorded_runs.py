@@ -5,8 +5,8 @@ import shutil
 from pathlib import Path
 
 from splitbrain.archive.store import FORMAT, FORMAT_FILE, Run
-from splitbrain.harness.judging.run_facts import Failure
-from splitbrain.harness.runs.read_back import read_and_judge
+from splitbrain.harness.analysis.run_facts import Failure
+from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.harness.runs.resolve import resolve_stored
 from splitbrain.verdicts.result import Result
 
@@ -36,7 +36,7 @@ def analyze(run: Run) -> Result:
     """Analyze a copy as the end of a run does. `failure.json` says how the run itself failed."""
     stored = run.read_optional("failure.json")
     failure = Failure(**json.loads(stored)) if stored else None
-    _, result = read_and_judge(resolve_stored(run), run.path, failure=failure)
+    _, result = read_and_check(resolve_stored(run), run.path, failure=failure)
     return result
 
 

@@ -1,4 +1,4 @@
-"""Runs and judges a built-in fault under a second name, to show that nothing depends on the name."""
+"""Runs and checks a built-in fault under a second name, to show that nothing depends on the name."""
 
 import codecs
 import difflib
@@ -13,7 +13,7 @@ from splitbrain import execute, resolve
 from splitbrain.archive.store import Run
 from splitbrain.base import plugin_files
 from splitbrain.harness.publishing.counterexamples import load_stored
-from splitbrain.harness.runs.read_back import read_and_judge
+from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.harness.runs.resolve import resolve_stored
 from splitbrain.randomness.streams import Streams
 from splitbrain.reports.counterexample import build_counterexample
@@ -62,7 +62,7 @@ def compare_judgements(name: str, damaged_run: Path, directory: Path, monkeypatc
         run = Run(shutil.copytree(damaged_run, directory / kind, ignore=shutil.ignore_patterns(FAULTS_FILE)))
         for file in (run.history_path, run.file("plan.json")):
             file.write_text(file.read_text().replace("corrupt", kind))
-        _, result = read_and_judge(resolve_stored(run), run.path)
+        _, result = read_and_check(resolve_stored(run), run.path)
         assert [fault.kind for fault in result.faults] == [kind]
         outputs.append(_describe(run, result).replace(second_name, name))
     _assert_equal(*outputs)

@@ -500,7 +500,7 @@ class Hunt(Campaign):
         self.report = HuntReport(
             title=f"{system} on {plan.on}",
             server=server,
-            outcome=self._judge(result.total),
+            outcome=self._check(result.total),
             seed=plan.seed,
             seconds=round(self._elapsed_s(), 1),
             ending=self._explain_ending(result, at_finding=ended_at_finding),
@@ -549,7 +549,7 @@ class Hunt(Campaign):
             return f"It ended {left_s:.0f} s before its time limit, because there was no time for another round."
         return ""
 
-    def _judge(self, total: RunTally) -> Literal["valid", "violation", "untested", "harness"]:
+    def _check(self, total: RunTally) -> Literal["valid", "violation", "untested", "harness"]:
         if self.findings:
             return "violation"
         if any(total.outcomes[outcome] for outcome in FAILED):

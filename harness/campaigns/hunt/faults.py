@@ -27,7 +27,7 @@ from splitbrain.harness.faults.catalogue import find_fault, system_faults, usabl
 from splitbrain.harness.faults.disk import nodes_to_damage
 from splitbrain.harness.faults.schedule.scenarios import MINOR, SCENARIOS, find_scenario, list_feasible
 from splitbrain.harness.runs.default_faults import FIRST_SCENARIOS, drop_unasked_kills
-from splitbrain.harness.runs.guarantees import find_guaranteed, find_judged, may_kill_all
+from splitbrain.harness.runs.guarantees import find_checked, find_guaranteed, may_kill_all
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.interfaces.protocols import CLIENTS, TRACER, Tunable
 from splitbrain.plan.script import CATCH_UP, PlannedFault
@@ -191,7 +191,7 @@ class FaultDraws:
         plan = test.plan
         table = test.system.guarantees
         settings = tuple(plan.options.get(find_plan_option(test, name)) for name in table.dimensions) if table else ()
-        key = (plan.workload, plan.nodes, find_judged(test), settings, frozenset(kinds))
+        key = (plan.workload, plan.nodes, find_checked(test), settings, frozenset(kinds))
         if key not in self._guaranteed:
             self._guaranteed[key] = bool(find_guaranteed(test, kinds))
         return self._guaranteed[key]

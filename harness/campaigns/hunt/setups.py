@@ -100,8 +100,8 @@ class SetupDraws:
         self.supported = test.system.find_operations()
         self._has_programs = self.supported is None
 
-        is_judged_by_user = "check" in fields
-        self._guarantees = GuaranteeDraws(test, test.plan.options if is_judged_by_user else self._typed_options)
+        is_checked_by_user = "check" in fields
+        self._guarantees = GuaranteeDraws(test, test.plan.options if is_checked_by_user else self._typed_options)
         self._plainest = Setup(
             workload=test.plan.workload, nodes=test.plan.nodes, configuration=self._guarantees.strongest
         )

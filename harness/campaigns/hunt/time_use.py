@@ -31,7 +31,7 @@ PHASES: Final = {
     "confirm": "last recovery",
     "collect logs": "teardown",
     "tear down": "teardown",
-    "judge": "judging",
+    "analyze": "checking",
 }
 """The part that a phase begins with, unless it has the name of the phase."""
 

@@ -179,7 +179,7 @@ class Night(Campaign):
         self._on_run(case, result)
 
     def choose_name(self, store: Path, hunted: Sequence[tuple[tuple[str, str], int]] = ()) -> None:
-        """Give the night its name in a store. A summary then judges it, and compares it with the nights before.
+        """Give the night its name in a store. A summary then checks it, and compares it with the nights before.
 
         Args:
             hunted: The combination and the first seed of each hunt that belongs to the night.

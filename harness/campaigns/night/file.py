@@ -33,10 +33,10 @@ from splitbrain.archive.record import Expect
 from splitbrain.base.errors import PlanError, UsageError, find_meant
 from splitbrain.base.memory import read_bounded
 from splitbrain.checkers.core.kinds import COMMON_KINDS
+from splitbrain.harness.analysis.installed_kinds import list_installed_kinds
 from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration, find_combination
 from splitbrain.harness.clients.choices import reopen
-from splitbrain.harness.judging.installed_kinds import list_installed_kinds
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.plan import Plan, read_plan
 from splitbrain.plan.plan import merge_fields

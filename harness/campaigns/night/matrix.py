@@ -11,10 +11,10 @@ from splitbrain.archive.record import DECIDED
 from splitbrain.base import registry
 from splitbrain.base.errors import UsageError
 from splitbrain.guarantees.cells import Cell, choose_cells
+from splitbrain.harness.analysis.suites import checked_guarantees
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
-from splitbrain.harness.judging.suites import judged_guarantees
 from splitbrain.harness.runs.resolve import select
 from splitbrain.interfaces.environment_kind import Environment, find_environment
 from splitbrain.interfaces.options import prefix_clashing
@@ -84,8 +84,8 @@ def list_rows(system_name: str, on: str) -> list[Cell]:
     environment = find_environment(on)(1, None)
     choices = {option.name: option.choices or (True, False) for option in system.options}
     guarantees = system.guarantees.narrow(choices, _find_fault_kinds(system, environment))
-    judged = {workload: judged_guarantees(workload, guarantees) for workload in guarantees.workloads}
-    return choose_cells(guarantees, judged)
+    checked = {workload: checked_guarantees(workload, guarantees) for workload in guarantees.workloads}
+    return choose_cells(guarantees, checked)
 
 
 def _find_fault_kinds(system: System, environment: Environment) -> set[str]:

@@ -63,7 +63,7 @@ def _summarize_night(
     if options.keep:
         overview.prune(store, options.keep, options.known, made)
     triaged = triage(index.read(store), read_marks(options.known), night)
-    if night not in triaged.nights:  # it has no judged run, and must not show an earlier night's
+    if night not in triaged.nights:  # it has no checked run, and must not show an earlier night's
         triaged = Triage()
     counterexamples = {}
     for run in {finding.example.run for finding in triaged.of("new")}:

@@ -42,6 +42,6 @@ def _describe(run: Run) -> str:
     try:
         result = run.result()
     except UsageError:
-        return "no verdict: the run was cut off; `splitbrain check` judges what was recorded"
+        return "no verdict: the run was cut off; `splitbrain check` checks what was recorded"
     size = f"{result.duration_ns / 1e9:6.1f} s {result.counts.operations:>7} ops"
     return f"{result.outcome:<12} {size}  seed {result.plan.get('seed')}  {result.headline}"

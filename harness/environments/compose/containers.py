@@ -51,7 +51,7 @@ WAIT_UNTIL_READY: Final = f"until [ -e {HEARD_DIRECTORY}/../listening ]; do slee
 HELPER_START_S: Final = 30
 HELPER_EXIT_S: Final = 10
 EVERY_EXIT: Final = range(256)
-"""Where services have roles, only what clients see is judged. An application may well exit without its database."""
+"""Where services have roles, only what clients see is checked. An application may well exit without its database."""
 LOG_LINES: Final = 20_000
 UNUSED_ADDRESS: Final = "127.255.255.{}"
 """Stands in for the address of a stopped container, once another container has taken that."""

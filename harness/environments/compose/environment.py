@@ -224,7 +224,7 @@ def _check_names(selection: ServiceSelection, project: Sequence[Entry], file: Pa
     known = {get_service_name(entry) for entry in project}
     if known.issuperset(selection.named):
         return
-    with suppress(OSError, ValueError, yaml.YAMLError, TypeError, KeyError):  # Compose is the judge of the file
+    with suppress(OSError, ValueError, yaml.YAMLError, TypeError, KeyError):  # Compose is the analysis of the file
         known.update(yaml.load(file.read_bytes(), yaml.BaseLoader)["services"])  # noqa: S506 (it builds only texts)
     for name in selection.named:
         if name not in known:

@@ -288,7 +288,7 @@ class Volume:
             output, _ = watcher.communicate(f"{seed}\n", timeout=UNDO_S)
             self._watcher = None
             answer = json.loads(output)
-        except (subprocess.TimeoutExpired, ValueError) as error:  # it may have stopped halfway: judge no server by that
+        except (subprocess.TimeoutExpired, ValueError) as error:  # it may have stopped halfway: check no server by that
             reason = output[-300:] if isinstance(error, ValueError) else "it took too long"
             raise InfrastructureError(f"{self.node}: its names could not be undone: {reason}") from error
         if "blind" in answer:

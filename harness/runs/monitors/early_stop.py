@@ -92,7 +92,7 @@ class StopAtCrash(Monitor):
 def watch_for_violation(test: Test, history_path: Path) -> Iterator[FindViolation]:
     """Watch the history of a run for as long as the block lasts."""
     guaranteed = find_guaranteed(test)
-    checkers = [checker for checker in test.checkers if guaranteed.issuperset(checker.info.judged)]
+    checkers = [checker for checker in test.checkers if guaranteed.issuperset(checker.info.checked)]
     header = test.workload.header(test.plan)
     if test.environment.is_simulated:
         watcher = Watcher(header, checkers)

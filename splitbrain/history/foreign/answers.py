@@ -86,10 +86,10 @@ class Answers:
         """Return the outcome of an operation, given the one that its status, flags and error say.
 
         Raises:
-            MalformedError: The operation has an answer that is not understood, or that no model can judge.
+            MalformedError: The operation has an answer that is not understood, or that no model can check.
         """
         f = find_function(record)
-        if self._is_set:  # its model judges what a remove answers
+        if self._is_set:  # its model checks what a remove answers
             return outcome
         if outcome == "ok" and self._has_null_errors and record.get("error") == "" and record.get("type") is None:
             self._note('An operation with the error "" was taken as indeterminate, since others have null.')
@@ -103,7 +103,7 @@ class Answers:
         if outcome == "fail" and f == "cas" and _may_be_mismatch(record.get("error")):
             self._mismatch_kinds.add(bool(record.get("error")) or self._has_compared(record))
         if outcome == "info" and f == "delete" and join_words(record.get("error")) in NOT_FOUND:
-            self._note("That a delete found nothing was not judged.")
+            self._note("That a delete found nothing was not checked.")
         return outcome
 
     def _note(self, note: str) -> None:
@@ -118,7 +118,7 @@ class Answers:
             return "fail"
         if output is True:
             if f == "delete":
-                self._note("A delete that answered true succeeded; whether its key existed was not judged.")
+                self._note("A delete that answered true succeeded; whether its key existed was not checked.")
             return "ok"
         if output is False and f != "delete":
             return self._doubt(f, output)
@@ -148,7 +148,7 @@ class Answers:
         name = self._name_field(record, "output")
         return MalformedError(
             f"the answer {quote_value(record['output'])} of this {record['f']} is not understood, and could decide the"
-            f" verdict. Add --names ignore={name} to judge without such answers, if they all mean success; or"
+            f" verdict. Add --names ignore={name} to check without such answers, if they all mean success; or"
             f" ok={name} if they say yes or no; or error={name} if they are errors"
         )
 
@@ -156,19 +156,19 @@ class Answers:
         is_never_set = False in self._found["put"] and True not in self._found["delete"]
         if record.get("found") is not None and not is_never_set:
             raise MalformedError(
-                "this delete says whether it found its key, which no model here judges."
-                f" Add --names ignore={self._name_field(record, 'found')} to judge without that"
+                "this delete says whether it found its key, which no model here checks."
+                f" Add --names ignore={self._name_field(record, 'found')} to check without that"
             )
 
     def _review_empty_value(self, record: Record) -> None:
         if self._is_register or record.get("found") is None:
             return
         if self._has_empty_value:
-            self._note('The value "" counts as nothing, so whether a get found it was not judged.')
+            self._note('The value "" counts as nothing, so whether a get found it was not checked.')
         elif record["found"] and record.get("output", record.get("value")) in ("", None):
             raise MalformedError(
                 "this get found its key with an empty value, which nobody wrote. Here that is the same as finding"
-                f" nothing. Add --names ignore={self._name_field(record, 'found')} to judge by the values alone"
+                f" nothing. Add --names ignore={self._name_field(record, 'found')} to check by the values alone"
             )
 
     def _has_compared(self, record: Record) -> bool:

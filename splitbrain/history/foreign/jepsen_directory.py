@@ -70,7 +70,7 @@ class Directory:
     shows_registers: bool = False
 
     def choose_levels(self) -> list[str]:
-        """Choose the levels to judge: those that were asked for, that we know, and that no other of them implies.
+        """Choose the levels to check: those that were asked for, that we know, and that no other of them implies.
 
         A level that no checker decides is replaced by the next weaker one.
         """

@@ -34,5 +34,5 @@ def refuse_echo(events: Sequence[WrittenEvent]) -> ArrangementError:
     """Build the error for a history of the echo workload."""
     first = next(event for event in events if event.f == ECHO)
     return ArrangementError(
-        first, "this is Maelstrom's echo workload, which stores nothing, so there is no consistency to judge"
+        first, "this is Maelstrom's echo workload, which stores nothing, so there is no consistency to check"
     )

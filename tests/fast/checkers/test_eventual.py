@@ -31,7 +31,7 @@ def history_of(model, *calls):
     return History(Header(model=model), events)
 
 
-def judge(history):
+def check(history):
     verdict = Eventual().check(history, Budget(60))
     assert verify(history, verdict, Eventual()) == []
     return verdict
@@ -59,13 +59,13 @@ def test_the_checker_agrees_with_the_definition_on_100_000_histories(model):
     ],
 )
 def test_each_way_to_break_a_set_has_its_name(calls, name):
-    verdict = judge(history_of("eventual-set", *calls))
+    verdict = check(history_of("eventual-set", *calls))
     assert [anomaly.name for anomaly in verdict.anomalies] == [name]
 
 
 @pytest.mark.parametrize(("value", "answer"), [(3, "valid"), (8, "valid"), (4, "invalid"), ("3", "invalid")])
 def test_an_indeterminate_addition_counts_in_full_or_not_at_all(value, answer):
-    assert judge(history_of("eventual-counter", ("add", 3), ("add", 5, "info"), ("final", value))).answer == answer
+    assert check(history_of("eventual-counter", ("add", 3), ("add", 5, "info"), ("final", value))).answer == answer
 
 
 @pytest.mark.parametrize(
@@ -78,7 +78,7 @@ def test_an_indeterminate_addition_counts_in_full_or_not_at_all(value, answer):
 )
 def test_the_time_to_converge_ends_with_the_last_read_that_lags(model, calls):
     # The first add is acknowledged at 1 s, and the second read begins at 6 s.
-    verdict = judge(history_of(model, *calls))
+    verdict = check(history_of(model, *calls))
     assert verdict.measures == {"convergence_s": 5.0}
     assert "Time to converge: at least 5.000 s" in verdict.summary
 
@@ -92,24 +92,24 @@ def test_the_time_to_converge_ends_with_the_last_read_that_lags(model, calls):
     ],
 )
 def test_without_a_final_read_on_every_node_nothing_is_shown(calls):
-    assert judge(history_of("eventual-set", *calls)).answer == "unknown"
+    assert check(history_of("eventual-set", *calls)).answer == "unknown"
 
 
 def test_too_many_possible_sums_leave_a_counter_undecided(monkeypatch):
     monkeypatch.setattr(counters, "SUMS_MAX", 3)
     history = history_of("eventual-counter", ("add", 1, "info"), ("add", 2, "info"), ("final", 9))
-    assert judge(history).answer == "unknown"
+    assert check(history).answer == "unknown"
 
 
 @pytest.mark.parametrize(("model", "right", "wrong"), [("eventual-set", [1], []), ("eventual-counter", 1, 0)])
 def test_the_verifier_refutes_the_verdict_of_another_history(model, right, wrong):
     valid = history_of(model, ("add", 1), ("final", right))
     invalid = history_of(model, ("add", 1), ("final", wrong))
-    assert verify(invalid, judge(valid), Eventual())
-    assert verify(valid, judge(invalid), Eventual())
+    assert verify(invalid, check(valid), Eventual())
+    assert verify(valid, check(invalid), Eventual())
 
 
-def test_set_final_judges_every_read_that_is_marked():
+def test_set_final_checks_every_read_that_is_marked():
     history = history_of("set-final", ("add", 1), ("final", []), ("final", []), ("final", [1]))
     verdict = FinalSet().check(history, Budget(60))
     assert verdict.answer == "invalid"

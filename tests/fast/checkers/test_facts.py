@@ -1,4 +1,4 @@
-"""The judge and the reports read facts from verdicts. Neither a sentence nor the name of a checker decides anything."""
+"""The analysis and the reports read facts from verdicts. Neither a sentence nor the name of a checker decides anything."""
 
 import dataclasses
 import json
@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from splitbrain import Anomaly, AnomalyKind, Budget, CheckerInfo, Verdict
 from splitbrain.base import registry
 from splitbrain.checkers.core.untimed import adapt_to_event_order
+from splitbrain.harness.analysis import suites
+from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.cli import main
-from splitbrain.harness.judging import suites
-from splitbrain.harness.judging.judge import judge
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.reports.ci.junit import render_junit
@@ -94,11 +94,11 @@ def test_a_plugin_keeps_its_wording_and_ranking_after_it_is_uninstalled(installe
     assert "Sevens were read" in render_html(Content(result=result, counterexample=counterexample, trouble=""))
 
 
-def test_a_plugin_names_what_held_and_the_models_that_it_can_judge(installed, tmp_path, capsys):
+def test_a_plugin_names_what_held_and_the_models_that_it_can_check(installed, tmp_path, capsys):
     assert check_read_of(1, tmp_path, "--check", "no-sevens") == 0
     assert "Freedom from sevens held." in capsys.readouterr().out
     assert check_read_of(1, tmp_path, "--check", "no-sevens", "--model", "cas-register") == 254
-    assert "cannot judge the model cas-register, only register" in capsys.readouterr().err
+    assert "cannot check the model cas-register, only register" in capsys.readouterr().err
 
 
 def test_a_plugin_without_info_is_told_what_to_add(installed, tmp_path, capsys):
@@ -124,7 +124,7 @@ def make_fake_checker(answer, **info):
 )
 def test_the_role_says_what_an_answer_means(role, valid_alone, unknown_beside_a_valid_one):
     def outcome(*checkers):
-        return judge(history_of("register", (0, "read", None, 1)), checkers, Budget()).outcome
+        return analyze(history_of("register", (0, "read", None, 1)), checkers, Budget()).outcome
 
     assert outcome(make_fake_checker("valid", role=role)) == valid_alone
     assert outcome(make_fake_checker("unknown", role=role), NoSevens()) == unknown_beside_a_valid_one
@@ -168,7 +168,7 @@ CASES = {
 
 def reword(verdict):
     """Replace every sentence of a verdict with one that would mislead code that searches it for words."""
-    words = "Judged by one order. Either read-uncommitted: or not."
+    words = "Checked by one order. Either read-uncommitted: or not."
     anomalies = tuple(replace(anomaly, sentence=words) for anomaly in verdict.anomalies)
     parts = tuple(replace(reword(part), checker=f"part {number}") for number, part in enumerate(verdict.parts))
     reason = words if verdict.reason else ""
@@ -189,7 +189,7 @@ class DisguisedChecker:
 def structure_of(history, checkers):
     """Return everything about a result and its reports except the wording."""
     checkers = [adapt_to_event_order(checker, history.header) for checker in checkers]
-    result = judge(history, checkers, Budget(), verify="all")
+    result = analyze(history, checkers, Budget(), verify="all")
     counterexample = build_counterexample(result, CounterexampleSources(history))
     page = render_html(Content(result=result, counterexample=counterexample, history=history, trouble=""))
     page_without_scripts = re.sub(r"(?s)<script.*?</script>", "", page)

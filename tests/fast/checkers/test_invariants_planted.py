@@ -39,7 +39,7 @@ def history_of(counterexample, initial=None):
     return History(Header(initial=initial), events)
 
 
-def judge(checker, history):
+def check(checker, history):
     verdict = checker.check(history, Budget(10))
     assert verify(history, verdict) == []
     return verdict
@@ -86,7 +86,7 @@ DAMAGE = {
 
 @pytest.mark.parametrize(("checker", "counterexample", "name"), DAMAGE.values(), ids=DAMAGE)
 def test_damage_is_found_and_named(checker, counterexample, name):
-    verdict = judge(checker, history_of(counterexample))
+    verdict = check(checker, history_of(counterexample))
     assert verdict.answer == "invalid"
     assert {anomaly.name for anomaly in verdict.anomalies} == {name}
     assert verdict.counts["anomalies"] == 1
@@ -115,12 +115,12 @@ VALID = {
 
 @pytest.mark.parametrize(("checker", "counterexample"), VALID.values(), ids=VALID)
 def test_a_valid_history_passes(checker, counterexample):
-    assert judge(checker, history_of(counterexample)).answer == "valid"
+    assert check(checker, history_of(counterexample)).answer == "valid"
 
 
 @pytest.mark.parametrize("checker", [FinalSet(), UniqueIds(), CounterBounds(), Bank(), LongFork(), Comments()])
 def test_an_empty_history_is_unknown(checker):
-    assert judge(checker, history_of([])).answer == "unknown"
+    assert check(checker, history_of([])).answer == "unknown"
 
 
 def find_valid_counterexample(checker):
@@ -132,7 +132,7 @@ def find_valid_counterexample(checker):
 def test_the_verifier_refuses_verdicts_that_the_history_does_not_support(checker, counterexample, name):
     history = history_of(counterexample)
     valid_history = history_of(find_valid_counterexample(checker))
-    verdict = judge(checker, history)
+    verdict = check(checker, history)
     forged = msgspec.structs.replace(
         verdict,
         answer="valid",
@@ -151,7 +151,7 @@ def test_every_lost_element_counts_even_if_the_whole_set_is_gone(checker):
     three_left = history_of([*counterexample, (1, "read", None, [0, 1, 2])])
     none_left = history_of([*counterexample, (1, "read", None, None)])
     for history, lost in ((three_left, 7), (none_left, 10)):
-        verdict = judge(checker, history)
+        verdict = check(checker, history)
         assert verdict.summary == f"{lost} of 10 acknowledged elements were lost."
         assert verdict.counts["lost"] == lost
 
@@ -159,7 +159,7 @@ def test_every_lost_element_counts_even_if_the_whole_set_is_gone(checker):
 @pytest.mark.parametrize("checker", [FinalSet(), SetFull()])
 def test_an_element_that_no_successful_read_can_show_is_undecided(checker):
     counterexample = [(0, "add", 1, 1), (0, "read", None, [1]), (0, "add", 2, 2), (0, "read", None, "fail")]
-    verdict = judge(checker, history_of(counterexample))
+    verdict = check(checker, history_of(counterexample))
     assert verdict.answer == "unknown"
     assert "not read after" in verdict.reason or "no set was read after" in verdict.reason
 
@@ -174,17 +174,17 @@ def test_a_set_counts_each_kind_of_damage_once():
         (0, "add", 4, 4),
         (0, "add", 5, "info"),
     ]
-    counts = judge(SetFull(), history_of(counterexample)).counts
+    counts = check(SetFull(), history_of(counterexample)).counts
     expected = {"lost": 1, "stale": 1, "duplicated": 1, "never_read": 1}
     assert {name: counts[name] for name in expected} == expected
 
 
 def test_a_null_dequeue_means_empty_and_an_indeterminate_enqueue_can_be_recovered():
     counterexample = [(0, "enqueue", 1, "info"), (1, "dequeue", None, 1), (1, "enqueue", 2, 2), (1, "dequeue", None, 2)]
-    counts = judge(ExactlyOnce(), history_of([*counterexample, (1, "dequeue", None, None)])).counts
+    counts = check(ExactlyOnce(), history_of([*counterexample, (1, "dequeue", None, None)])).counts
     assert counts["recovered"] == 1
     assert counts["lost"] == 0
-    lost = judge(ExactlyOnce(), history_of([(0, "enqueue", 1, 1), (1, "dequeue", None, None)]))
+    lost = check(ExactlyOnce(), history_of([(0, "enqueue", 1, 1), (1, "dequeue", None, None)]))
     assert lost.answer == "invalid"
     assert lost.counts["lost"] == 1
 
@@ -228,7 +228,7 @@ OUTAGE = timed_history(
 
 
 def test_outages_failover_and_recovery_are_measured():
-    verdict = judge(Availability(), OUTAGE)
+    verdict = check(Availability(), OUTAGE)
     assert verdict.answer == "valid"
     measures = {name: round(value, 6) for name, value in verdict.measures.items()}
     assert measures["ok_share"] == 0.75
@@ -305,7 +305,7 @@ def test_a_system_that_was_not_ready_in_time_recovered_too_slowly_even_with_few_
     assert Availability(recovery_s_max=5.0).check(back, Budget(10)).answer == "valid"
 
 
-def test_a_recovery_is_not_judged_while_another_fault_is_in_force():
+def test_a_recovery_is_not_checked_while_another_fault_is_in_force():
     """The second fault is healed at 6.0 s, and only then can the system recover."""
     rows = [
         (0.0, 0, "invoke", "read", None),
@@ -327,9 +327,9 @@ def test_a_recovery_is_not_judged_while_another_fault_is_in_force():
 
 
 def test_a_history_without_times_has_shares_only():
-    verdict = judge(Availability(), history_of([(0, "read", None, 1), (0, "read", None, "info")]))
+    verdict = check(Availability(), history_of([(0, "read", None, 1), (0, "read", None, "info")]))
     assert verdict.measures == {"ok_share": 0.5}
-    assert judge(Availability(), history_of([])).answer == "unknown"
+    assert check(Availability(), history_of([])).answer == "unknown"
 
 
 # ── node logs ────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -18,7 +18,7 @@ from splitbrain.checkers.datatypes.grow_only import GrowOnlyObject
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.sessions import checker as sessions
 from splitbrain.checkers.transactions import Transactions, dependency_graph
-from splitbrain.checkers.transactions.registers import RegisterJudge
+from splitbrain.checkers.transactions.registers import RegisterCheck
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 
@@ -43,9 +43,9 @@ def make_history(model: str, operations: Sequence[Operation]) -> History:
 @pytest.mark.parametrize(
     ("checker", "model", "operations", "owner", "step"),
     [
-        (Transactions(), "rw-register", REPEATED, RegisterJudge, "judge"),
+        (Transactions(), "rw-register", REPEATED, RegisterCheck, "analyze"),
         (Transactions(), "list-append", FRACTURED, dependency_graph, "sort_components"),
-        (Sessions(), "session", STALE, sessions._SessionJudge, "_decide"),
+        (Sessions(), "session", STALE, sessions._SessionCheck, "_decide"),
         (AppendOnly(), "list", [("append", 1), ("append", 2), ("read", [])], GrowOnlyObject, "_describe_missing"),
         (FinalSet(), "set-final", LOST, verdict_builders, "record_proven"),
     ],

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.judging.suites import list_models
+from splitbrain.harness.analysis.suites import list_models
 from splitbrain.history import Header
 from splitbrain.history.op import Op
 from splitbrain.verdicts.verdict import EXIT_CODES

@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import ClassVar
 
 from splitbrain import run_plan
+from splitbrain.harness.analysis import exemptions
+from splitbrain.harness.analysis.exemptions import CheckedRun
 from splitbrain.harness.health.exemptions import Exemption
 from splitbrain.harness.health.recorded_run import RecordedRun, Requirement
-from splitbrain.harness.judging import exemptions
-from splitbrain.harness.judging.exemptions import CheckedRun
 from splitbrain.harness.runs import controller
 from splitbrain.harness.runs.monitors import catalogue
 from splitbrain.harness.runs.monitors.monitor import Monitor

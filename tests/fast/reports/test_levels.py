@@ -48,7 +48,7 @@ def test_a_broken_level_breaks_stronger_ones_and_a_held_level_implies_weaker_one
     assert list(find_undecided(states)) == ["monotonic-writes", "read-your-writes"]
 
 
-def test_transactions_are_judged_by_the_level_that_was_asked_for() -> None:
+def test_transactions_are_checked_by_the_level_that_was_asked_for() -> None:
     # A lost update: both transactions read nothing, and both write.
     first = [["r", "x", None], ["w", "x", 1]]
     second = [["r", "x", None], ["w", "x", 2]]

@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.base import registry
 from splitbrain.guarantees.explain import RunGuarantees
-from splitbrain.harness.judging.installed_kinds import list_installed_kinds
+from splitbrain.harness.analysis.installed_kinds import list_installed_kinds
 from splitbrain.harness.products import Break, GuaranteeTable, stale_reads
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES

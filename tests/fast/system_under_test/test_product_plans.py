@@ -5,9 +5,9 @@ import pytest
 from splitbrain.base.errors import PlanError
 from splitbrain.guarantees.cells import Cell
 from splitbrain.guarantees.explain import RunGuarantees
+from splitbrain.harness.analysis.suites import checked_guarantees
 from splitbrain.harness.campaigns.night.matrix import build_row_plan
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.judging.suites import judged_guarantees
 from splitbrain.harness.runs.resolve import Test, fill_in_options, select
 
 
@@ -42,9 +42,9 @@ def test_a_plain_run_tests_what_the_system_is_for(system: str, workload: str) ->
 
 
 @pytest.mark.parametrize("system", ["kafka", "kubernetes", "etcd-lock"])
-def test_every_workload_of_a_table_judges_one_of_its_guarantees(system: str) -> None:
+def test_every_workload_of_a_table_checks_one_of_its_guarantees(system: str) -> None:
     guarantees = parse_test(system).system.guarantees
-    assert all(judged_guarantees(workload, guarantees) for workload in guarantees.workloads)
+    assert all(checked_guarantees(workload, guarantees) for workload in guarantees.workloads)
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.generator import BUSY, clients, limit
 from splitbrain.generator.context import ThreadContext
 from splitbrain.generator.simulate import simulate
-from splitbrain.harness.judging.suites import suite_of
+from splitbrain.harness.analysis.suites import suite_of
 from splitbrain.history import History
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan

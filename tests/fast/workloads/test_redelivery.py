@@ -145,6 +145,6 @@ def test_the_headline_says_if_only_indeterminate_dequeues_explain_an_element(mon
     assert re.search(r" 1 of \d+ acknowledged elements may be lost", result.headline)
 
 
-def test_the_guarantee_chooses_the_queue_and_judges_no_order():
+def test_the_guarantee_chooses_the_queue_and_checks_no_order():
     test = resolve(PLAN)
     assert (test.plan.workload, [checker.info.name for checker in test.checkers]) == ("queue", ["at-least-once"])

@@ -149,7 +149,7 @@ def test_a_check_is_over_soon_after_its_budget(name):
         (Linearizability("log"), LIST, "splitbrain.checkers.linearizability.by_model._find_witness"),
         (AppendOnly(), LIST, "splitbrain.checkers.linearizability.by_model._find_witness"),
         (Linearizability("register"), REGISTER, "splitbrain.checkers.linearizability.by_register.find_small_witness"),
-        (Transactions(), KEYS, "splitbrain.checkers.transactions.checker._IsolationJudge._judge_weaker_levels"),
+        (Transactions(), KEYS, "splitbrain.checkers.transactions.checker._IsolationCheck._check_weaker_levels"),
     ],
 )
 def test_a_violation_is_reported_even_without_time_to_explain_it(checker, broken, explain, monkeypatch):

@@ -36,7 +36,7 @@ from tests.support.oracle.made_invariants import KINDS
 from tests.support.oracle.made_objects import CASES, Maker
 from tests.support.oracle.made_transactions import made as made_transactions
 from tests.support.oracle.replicas import Sessions as Replicas
-from tests.support.oracle.transactions import JUDGES
+from tests.support.oracle.transactions import CHECKS
 
 SEEDS = range(90_000, 90_060)
 Law = Callable[[Random, list[Op]], Sequence[Op]]
@@ -209,7 +209,7 @@ def build_cases() -> dict[str, CheckerCase]:
         cases[checker.info.name] = CheckerCase(checker, object_events(fake, length), exemptions)
     for name, kind in KINDS.items():
         cases[kind.checker.info.name] = CheckerCase(kind.checker, invariant_events(kind.fake), INVARIANTS.get(name, {}))
-    for level in JUDGES:
+    for level in CHECKS:
         cases[level] = CheckerCase(Transactions(level), transaction_events, model="transactions")
     return cases
 
@@ -217,7 +217,7 @@ def build_cases() -> dict[str, CheckerCase]:
 ALL_CASES = build_cases()
 
 
-def judge(case: CheckerCase, events: Sequence[Op]) -> str:
+def check(case: CheckerCase, events: Sequence[Op]) -> str:
     history = History(Header(splitbrain=1, model=case.model), renumber(events))
     return str(case.checker.check(history, Budget(60)).answer)
 
@@ -228,13 +228,13 @@ def test_a_transformation_never_makes_a_valid_history_invalid(name: str) -> None
     changed = dict.fromkeys((law.__name__ for law in LAWS), 0)
     for seed in SEEDS:
         events = renumber(case.make(seed))
-        if judge(case, events) != "valid":
+        if check(case, events) != "valid":
             continue
         for law in LAWS:
             if law.__name__ not in case.exempt_from:
                 other = list(law(Random(seed), events))
                 changed[law.__name__] += other != events
-                assert judge(case, other) != "invalid", (seed, law.__name__)
+                assert check(case, other) != "invalid", (seed, law.__name__)
     assert all(changed[law] > 5 for law in ("widen", "truncate") if law not in case.exempt_from), changed
 
 
@@ -244,12 +244,12 @@ def test_renaming_keys_or_values_keeps_the_verdict(name: str) -> None:
     changed = 0
     for seed in SEEDS:
         events = renumber(case.make(seed))
-        expected = judge(case, events)
+        expected = check(case, events)
         for law in RENAMINGS:
             if law.__name__ not in case.exempt_from:
                 other = list(law(Random(seed), events))
                 changed += other != events
-                assert judge(case, other) == expected, (seed, law.__name__)
+                assert check(case, other) == expected, (seed, law.__name__)
     assert changed > 5 or case.exempt_from
 
 

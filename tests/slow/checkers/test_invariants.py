@@ -22,7 +22,7 @@ def test_an_invariant_agrees_with_its_definition(name, seeds):
     compare_invariant(name, seeds)
 
 
-def test_a_final_set_is_judged_by_key():
+def test_a_final_set_is_checked_by_key():
     random = Random(3)
     for _ in range(200):
         parts = [made.made(random.randrange(10_000), FakeSet()) for _ in range(3)]

@@ -12,11 +12,11 @@ import pytest
 
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.checkers.transactions import column_reader
+from splitbrain.harness.analysis import by_key, long_history
+from splitbrain.harness.analysis.loading import load_history
+from splitbrain.harness.analysis.options import CheckOptions
+from splitbrain.harness.analysis.whole_history import check_by_options
 from splitbrain.harness.cli import check as command
-from splitbrain.harness.judging import by_key, long_history
-from splitbrain.harness.judging.loading import load_history
-from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.judging.whole_history import judge_by_options
 from splitbrain.history import History, blocks, columnar, reader
 from splitbrain.verdicts.result import Result
 from tests.support.oracle.spoiled_files import File, spoiled
@@ -40,21 +40,21 @@ def read(path: Path, text: str, options: Any) -> History | Outcome:
         return "refused", str(error).removeprefix(str(path))
 
 
-def judge(history: History | Outcome, options: Any) -> Outcome:
+def check(history: History | Outcome, options: Any) -> Outcome:
     """Return the outcome of `splitbrain check`."""
     if not isinstance(history, History):
         return history
     try:
-        _, result = judge_by_options(history, options, options.new_budget(str))
+        _, result = check_by_options(history, options, options.new_budget(str))
         return list_answers(result)
     except SplitbrainError as error:
         return "refused", str(error).removeprefix(str(options.path))
 
 
-def judge_in_parts(path: Path, options: Any) -> Outcome | None:
+def check_in_parts(path: Path, options: Any) -> Outcome | None:
     """Return the outcome for a file that does not fit into --memory; None if that needs the whole history."""
     try:
-        _, result = long_history.judge_long_file(options, options.new_budget(str))
+        _, result = long_history.check_long_file(options, options.new_budget(str))
     except SplitbrainError as error:
         return "refused", str(error).removeprefix(str(path))
     return None if "needs the whole history" in result.reason else list_answers(result)
@@ -89,7 +89,7 @@ def compare_formats(file: File, path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     arguments = [str(path), *file.options]
     options = parse_options(arguments)
     plain = read(path, file.lines(), options)
-    verdict = judge(plain, options)
+    verdict = check(plain, options)
     outcome, _ = verdict
 
     # Other formats give the same history.
@@ -108,10 +108,10 @@ def compare_formats(file: File, path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     was_read_plainly = (
         isinstance(long, History) and isinstance(long.events, list) and serialize(long) == serialize(plain)
     )
-    if not was_read_plainly and judge(long, options) != verdict:
-        return outcome, f"long: {judge(long, options)}, short: {verdict}"
+    if not was_read_plainly and check(long, options) != verdict:
+        return outcome, f"long: {check(long, options)}, short: {verdict}"
 
-    divided = judge(plain, dataclasses.replace(options, pool=by_key.ONE_BY_ONE))
+    divided = check(plain, dataclasses.replace(options, pool=by_key.ONE_BY_ONE))
     if divided != verdict:
         return outcome, f"two jobs: {divided}, one: {verdict}"
 
@@ -119,7 +119,7 @@ def compare_formats(file: File, path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     with monkeypatch.context() as patch:
         patch.setattr(by_key, "call_isolated", lambda function, budget, _: function(budget))
         patch.setattr(long_history, "PART_BYTES", 300)
-        in_parts = judge_in_parts(path, dataclasses.replace(options, memory=1))
+        in_parts = check_in_parts(path, dataclasses.replace(options, memory=1))
     if in_parts is None:
         return outcome, ""
     if in_parts != verdict:

@@ -62,7 +62,7 @@ def kv_history(*calls: tuple[str, Any, Any, Any]) -> History:
     return History(Header(splitbrain=1, model="kv"), events)
 
 
-def judge_kv(history: History) -> str:
+def check_kv(history: History) -> str:
     verdict = Linearizability("kv").check(history, Budget())
     assert verify(history, verdict) == []
     return verdict.answer
@@ -105,15 +105,15 @@ def test_kv_distinguishes_values_and_keys_that_look_alike() -> None:
         for second in LOOKALIKES:
             expected = "valid" if encode_canonical(first) == encode_canonical(second) else "invalid"
             as_values = kv_history(("put", "k", first, first), ("get", "k", None, second))
-            assert judge_kv(as_values) == expected, ("values", first, second)
+            assert check_kv(as_values) == expected, ("values", first, second)
             as_keys = kv_history(("put", first, "x", "x"), ("get", second, None, "x"))
-            assert judge_kv(as_keys) == expected, ("keys", first, second)
+            assert check_kv(as_keys) == expected, ("keys", first, second)
 
 
 def test_appending_to_a_number_is_invalid() -> None:
     for value, answer in (("1", "valid"), (1, "invalid")):
         history = kv_history(("put", "k", value, value), ("append", "k", "x", "x"), ("get", "k", None, "1x"))
-        assert judge_kv(history) == answer
+        assert check_kv(history) == answer
 
 
 def test_frozen_values_are_equal_exactly_where_their_json_is() -> None:

@@ -1,4 +1,4 @@
-"""Every history that others recorded, judged as `splitbrain check FILE` does: verdict, exit code, certificates.
+"""Every history that others recorded, checked as `splitbrain check FILE` does: verdict, exit code, certificates.
 
 Where our verdict differs from the known one, or none is known, docs/explanation/corpus-differences.md explains ours.
 That page names those files and no others.
@@ -51,7 +51,7 @@ def test_every_recorded_history_gets_its_known_or_documented_verdict(
         unfinished += [verdict for verdict in result["verdicts"] if verdict.get("not_rechecked")]
         assert code == EXIT_CODES.get(outcome), f"{row['file']}: {outcome}, exit code {code}"
         known = KNOWN[row["expected"]]
-        if row["file"].startswith("polysi-"):  # no other test judges these at their own level
+        if row["file"].startswith("polysi-"):  # no other test checks these at their own level
             assert outcome == known, row["file"]
             assert not any(verdict.get("not_rechecked") for verdict in result["verdicts"]), row["file"]
         if outcome != known:

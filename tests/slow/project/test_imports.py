@@ -31,7 +31,7 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
         ("history/reader.py", "splitbrain.history.foreign.edn", "The readers of other"),
         ("checkers/core/compose.py", "splitbrain.generator", "Checkers know histories"),
         ("system_under_test/etcd.py", "splitbrain.checkers.core.compose", "A system under test"),
-        ("harness/judging/judge.py", "splitbrain.reports.text", "The judge decides"),
+        ("harness/analysis/analyze.py", "splitbrain.reports.text", "The analysis decides"),
         ("reports/text.py", "splitbrain.checkers.sessions", "Reports show verdicts"),
         ("checkers/certificates/sessions.py", "splitbrain.checkers.sessions.arrange", "A verifier"),
         ("checkers/certificates/sessions.py", "numpy", "A verifier"),

@@ -19,8 +19,8 @@ def test_a_project_may_have_packages_called_like_ours(tmp_path: Path) -> None:
         (tmp_path / name / "__init__.py").write_text("mine = True\n", encoding="utf-8")
     (tmp_path / "test_mine.py").write_text(
         "import harness\nfrom splitbrain import simulate\n\n\n"
-        "@simulate(nodes=3, time_limit_s=0.2, nemesis=(), seeds=1)\ndef test_both(judged):\n"
-        "    assert harness.mine\n    judged.assert_valid()\n",
+        "@simulate(nodes=3, time_limit_s=0.2, nemesis=(), seeds=1)\ndef test_both(checked):\n"
+        "    assert harness.mine\n    checked.assert_valid()\n",
         encoding="utf-8",
     )
     run = "import sys; from splitbrain.harness.cli import main; sys.exit(main())"

@@ -44,13 +44,13 @@ def test_asynchronous_replication_is_caught_losing_acknowledged_writes(workload,
     assert 1 in exit_codes
 
 
-def test_a_register_among_lists_is_judged_by_its_versions(run_json):
+def test_a_register_among_lists_is_checked_by_its_versions(run_json):
     code, result = run_json("--workload", "txn", "--writes", "0.4", "--nemesis", "kill", seed=2)
     assert_valid(code, result)
 
 
 @WORKLOADS
-def test_a_stored_history_is_judged_by_its_model(workload, run_json, tmp_path):
+def test_a_stored_history_is_checked_by_its_model(workload, run_json, tmp_path):
     run_json("--workload", workload, "--nemesis", "none", seed=1, seconds=1)
     [history] = {path.resolve() for path in tmp_path.glob("store/*/*/history.jsonl.gz")}
     assert main(["check", str(history)]) == 0

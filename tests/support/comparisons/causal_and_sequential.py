@@ -12,7 +12,7 @@ from tests.support.oracle.replicas import Sessions as Replicas
 HEADER = Header(splitbrain=1, model="register")
 
 
-def judge(checker, history):
+def check(checker, history):
     verdict = checker.check(history, Budget(60))
     assert verify(history, verdict) == []
     return verdict
@@ -24,7 +24,7 @@ def compare_causal(checker, seeds):
     for seed in seeds:
         versions = "global" if not convergent and seed % 3 == 0 else "none"
         events = Replicas(seed).history(most=11, keys=2, versions=versions)
-        verdict = judge(checker, History(HEADER, events))
+        verdict = check(checker, History(HEADER, events))
         holds = oracle.causal(events, convergent=convergent)
         if oracle.operations(events):
             expected = "valid" if holds else "invalid"
@@ -40,7 +40,7 @@ def compare_sequential(seeds):
     answers = Counter()
     for seed in seeds:
         events = Replicas(seed).history(most=9, keys=2)
-        verdict = judge(Sequential(), History(HEADER, events))
+        verdict = check(Sequential(), History(HEADER, events))
         if oracle.operations(events):
             expected = "valid" if oracle.sequential(events) else "invalid"
             assert verdict.answer == expected, seed

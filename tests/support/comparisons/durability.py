@@ -16,7 +16,7 @@ from tests.support.oracle.rechecked import verify
 BUNDLE = 40
 """Small histories are checked together, as the keys of one history. That spreads the fixed cost of a check."""
 VALID_AGAIN = 5
-"""In every fifth bundle, the valid histories are judged again by themselves, so that they get a certificate."""
+"""In every fifth bundle, the valid histories are checked again by themselves, so that they get a certificate."""
 FUNCTIONS = ("read",) * 5 + ("write",) * 4 + ("cas",)
 OUTCOMES = ("ok",) * 8 + ("info", "fail")
 NEVER_WRITTEN = 8
@@ -114,7 +114,7 @@ class RegisterEventMaker:
         return op
 
 
-def judge(checker, history):
+def check(checker, history):
     verdict = checker.check(history, Budget(60))
     assert verdict.answer in ("valid", "invalid") or verdict.counts["missed_writes"], verdict
     assert verdict.counts["anomalies"] == len(verdict.anomalies)
@@ -122,11 +122,11 @@ def judge(checker, history):
     return verdict
 
 
-def judge_valid_ones(checker, history, broken_keys):
+def check_valid_ones(checker, history, broken_keys):
     """Check that a bundle loses nothing once its broken keys are removed."""
     valid_events = [op for op in history.events if op.key not in broken_keys]
     renumbered = [replace(op, index=index) for index, op in enumerate(valid_events)]
-    verdict = judge(checker, History(history.header, renumbered))
+    verdict = check(checker, History(history.header, renumbered))
     expected = "unknown" if verdict.counts["missed_writes"] else "valid"
     assert verdict.answer == expected
 
@@ -187,7 +187,7 @@ def compare_lost_writes(seeds):
     broken = 0
     bundles = bundles_with_final_reads(seeds, draw_noisy_versions, new_value=lambda _maker, number: number)
     for seed, parts, final_from, history in bundles:
-        verdict = judge(Durability(), history)
+        verdict = check(Durability(), history)
         verified = sum(len(oracle.verified_writes(part, final_from)) for part in parts)
         assert verdict.counts["verified_writes"] == verified
         lost_by_key = [oracle.lost_writes(part, final_from) for part in parts]
@@ -202,7 +202,7 @@ def compare_lost_writes(seeds):
         broken_keys = {key for key, writes in enumerate(lost_by_key) if writes}
         broken += len(broken_keys)
         if seed % VALID_AGAIN == 0:
-            judge_valid_ones(Durability(), history, broken_keys)
+            check_valid_ones(Durability(), history, broken_keys)
     seeds.note(broken)
     assert lost_by_proof["versions"] > len(seeds)
     assert lost_by_proof["real-time"] > len(seeds)
@@ -248,7 +248,7 @@ def compare_missed_writes(seeds):
         random = Random(seed)
         for _ in range(5):
             history = history_of_two_nodes(random)
-            verdict = judge(Durability(), history)
+            verdict = check(Durability(), history)
             final_read = len(history.events) - 2
             expected = oracle.missed_writes(history.events, final_read)
             assert verdict.counts["missed_writes"] == len(expected), seed

@@ -24,7 +24,7 @@ def separate_by_key(declared: Model) -> Model:
     return replace(declared, key=lambda call: (call.key, original_key(call)))
 
 
-def judge(header: Header, declared: Model, events: list[Op]) -> set[int]:
+def check(header: Header, declared: Model, events: list[Op]) -> set[int]:
     """Return the broken keys, and verify all certificates."""
     history = History(header, events)
     verdict = Linearizability(declared).check(history, Budget())
@@ -43,10 +43,10 @@ def compare(name: str, seed: int) -> int:
     parts = [random_history(random, spec) for _ in range(KEYS)]
     header = spec.header(name)
     broken = {key for key, part in enumerate(parts) if not is_linearizable(part, spec)}
-    assert judge(header, declared, as_keys(Random(seed), parts)) == broken, f"seed {seed}"
-    if seed % 5 == 0:  # judge the valid histories by themselves, so that they get a certificate
+    assert check(header, declared, as_keys(Random(seed), parts)) == broken, f"seed {seed}"
+    if seed % 5 == 0:  # check the valid histories by themselves, so that they get a certificate
         valid_parts = [part for key, part in enumerate(parts) if key not in broken]
-        assert judge(header, declared, as_keys(Random(seed), valid_parts)) == set(), f"seed {seed}"
+        assert check(header, declared, as_keys(Random(seed), valid_parts)) == set(), f"seed {seed}"
     return len(broken)
 
 

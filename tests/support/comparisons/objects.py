@@ -24,7 +24,7 @@ def bundle(seed, make, length):
     return maker.events, parts
 
 
-def judge(checker, header, events):
+def check(checker, header, events):
     history = History(header, events)
     verdict = checker.check(history, Budget(60))
     assert verify(history, verdict) == [], verdict
@@ -48,7 +48,7 @@ def compare(case, seeds, checker, make, holds, length, may_be_undecided):
     answers = Counter()
     for seed in seeds:
         events, parts = bundle(seed, make, length)
-        verdict = judge(checker, header, events)
+        verdict = check(checker, header, events)
         broken = {anomaly.key for anomaly in verdict.anomalies}
         expected = {key for key, part in enumerate(parts) if not holds(part)}
         undecided = find_undecided_keys(checker, header, events, broken)
@@ -64,7 +64,7 @@ def find_undecided_keys(checker, header, events, broken_keys):
 
     def is_undecided(keys):
         selected = [op for op in events if op.key in keys]
-        return judge(checker, header, renumber(selected)).answer == "unknown"
+        return check(checker, header, renumber(selected)).answer == "unknown"
 
     other_keys = set(range(BUNDLE)) - broken_keys
     if not is_undecided(other_keys):

@@ -33,7 +33,7 @@ def make_batch(seed: int, model: str, refusals: str, initial: Any) -> list[list[
     return [random_events(random, shape, initial) for shape in shapes]
 
 
-def judge(seed: int, header: Header, parts: list[list[Op]]) -> tuple[str, set[int]]:
+def check(seed: int, header: Header, parts: list[list[Op]]) -> tuple[str, set[int]]:
     """Return the answer and the broken keys, and verify all certificates."""
     history = History(header, interleaved(Random(seed), parts))
     verdict = Linearizability().check(history, Budget())
@@ -47,9 +47,9 @@ def compare(seed: int, header: Header) -> int:
     parts = make_batch(seed, header.model, header.fail_cas, header.initial)
     broken = {key for key, part in enumerate(parts) if not linearizable(part, header.initial, header.fail_cas)}
     expected = "invalid" if broken else "valid"
-    assert judge(seed, header, parts) == (expected, broken), f"seed {seed}"
+    assert check(seed, header, parts) == (expected, broken), f"seed {seed}"
     valid_parts = [part for key, part in enumerate(parts) if key not in broken]
-    assert judge(seed, header, valid_parts) == ("valid", set()), f"seed {seed}"
+    assert check(seed, header, valid_parts) == ("valid", set()), f"seed {seed}"
     return len(broken)
 
 

@@ -13,7 +13,7 @@ from tests.support.oracle.made_registers import initial_for, made
 from tests.support.oracle.rechecked import verify
 
 
-def judge(events, level, initial=None):
+def check(events, level, initial=None):
     history = History(Header(splitbrain=1, model="transactions", initial=initial), events)
     verdict = Transactions(level).check(history, Budget(60))
     assert verify(history, verdict) == [], verdict
@@ -53,7 +53,7 @@ def compare(seeds, **options):
         expected = "valid" if oracle.holds(events, level, initial) else "invalid"
         if seed % 3 == 0:
             events, initial = with_number_keys(events, initial)
-        assert judge(events, level, initial) == expected, (seed, level)
+        assert check(events, level, initial) == expected, (seed, level)
         answers[level, expected] += 1
     seeds.note(sum(count for (_, answer), count in answers.items() if answer == "invalid"))
     return answers

@@ -16,7 +16,7 @@ ORDERS = ("real-time", "real-time", "convergent", "weak")
 
 
 class Case:
-    """A small history and a definition, to be judged by both brute force and the checker."""
+    """A small history and a definition, to be checked by both brute force and the checker."""
 
     def __init__(self, seed, versions=None, most=7, events=None):
         random = Random(seed)
@@ -42,7 +42,7 @@ class Case:
             per_key=self.definition.per_key,
         )
 
-    def judge(self, asked):
+    def check(self, asked):
         verdict = Sessions(asked, self.definition).check(self.history, Budget(60))
         assert verify(self.history, verdict) == []
         return verdict
@@ -56,7 +56,7 @@ def compare(seeds, subset=None, versions=None):
         if case.usable:
             holds = case.holds(asked)
             expected = "valid" if holds else "invalid"
-            assert case.judge(asked).answer == expected, (seed, asked)
+            assert case.check(asked).answer == expected, (seed, asked)
             answers[holds] += 1
     assert answers[False] > 0.05 * answers.total()
     assert answers[True] > 0.3 * answers.total()

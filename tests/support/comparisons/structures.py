@@ -68,7 +68,7 @@ KINDS = {
 }
 
 
-def judge(model, events, initial=None):
+def check(model, events, initial=None):
     history = History(Header(initial=initial), events)
     data_type = model.split()[0]  # "mutex with tries" is a mutex
     checker = FencedLock() if data_type == "fenced-lock" else Linearizability(data_type)
@@ -82,7 +82,7 @@ def compare_fast_path(model, seeds):
     answers = {"valid": 0, "invalid": 0, "unknown": 0}  # of the fast rule: what was searched counts as unknown
     for seed in seeds:
         events = made.made(seed, kind.fake(seed))
-        verdict = judge(model, events, kind.initial)
+        verdict = check(model, events, kind.initial)
         answers["unknown" if verdict.counts.get("keys_searched") else verdict.answer] += 1
         if verdict.answer != "unknown":
             assert (verdict.answer == "valid") == oracle.holds(events, kind.step, kind.state), seed

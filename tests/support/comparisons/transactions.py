@@ -11,11 +11,11 @@ from tests.support.oracle import transactions as oracle
 from tests.support.oracle.made_transactions import made
 from tests.support.oracle.rechecked import verify
 
-LEVELS = tuple(oracle.JUDGES)
+LEVELS = tuple(oracle.CHECKS)
 UNCOMMITTED = tuple(f"{prefix}read-uncommitted" for prefix in oracle.ORDERS)
 
 
-def judge(events, level, initial=None):
+def check(events, level, initial=None):
     history = History(Header(splitbrain=1, model="transactions", initial=initial), events)
     verdict = Transactions(level).check(history, Budget(60))
     assert verify(history, verdict) == [], verdict
@@ -28,7 +28,7 @@ def compare(seeds, make):
     for seed in seeds:
         events, lists = make(seed)
         level = LEVELS[seed % len(LEVELS)]
-        verdict = judge(events, level)
+        verdict = check(events, level)
         if verdict.answer != "unknown":
             expected = "valid" if oracle.holds(events, level, lists) else "invalid"
             assert verdict.answer == expected, (seed, level, verdict)
@@ -60,7 +60,7 @@ def require_both_answers(answers, names):
 
 
 def compare_implications(seeds):
-    """Judge each history at every level. If a level holds, so do those that it implies, and no verdict denies it."""
+    """Check each history at every level. If a level holds, so do those that it implies, and no verdict denies it."""
     all_levels = (*levels.LEVELS, *levels.REPEATABLE)
     mixed = 0  # histories that keep some levels and break others
     for seed in seeds:
@@ -68,7 +68,7 @@ def compare_implications(seeds):
             events = made_registers.made(seed, ranges=seed % 2 == 0)
         else:
             events, _ = made(seed)
-        verdicts = {level: judge(events, level.name) for level in all_levels}
+        verdicts = {level: check(events, level.name) for level in all_levels}
         kept = [level for level, verdict in verdicts.items() if verdict.answer == "valid"]
         for level in all_levels:
             if any(stronger.implies(level) for stronger in kept):

@@ -27,7 +27,7 @@ FinalAnswers = dict[tuple[str | None, str], list[set[int]]]
 """The elements that each final read returned, by node and key."""
 
 
-def judge_appends(events: list[Op]) -> tuple[set[tuple[int, str]], bool]:
+def check_appends(events: list[Op]) -> tuple[set[tuple[int, str]], bool]:
     """Return the lost appends, as invocation and key, and whether the final reads show all that they could."""
     committed, answers = _collect_appends_and_final_answers(events)
     serving_nodes = {node for node, _ in answers}

@@ -202,7 +202,7 @@ def holds(
 
     Args:
         order: "real-time", "convergent" or "weak", as `checkers.sessions.definition` says.
-        per_key: whether each key is judged as if it were the only one.
+        per_key: whether each key is checked as if it were the only one.
         versions: whether they give the order of the writes of each key.
         timed: whether the order of events says anything of different sessions.
     """

@@ -114,7 +114,7 @@ def holds(events, level, lists=frozenset()):
     for count in range(len(indeterminate) + 1):
         for chosen in combinations(indeterminate, count):
             happened = [txn for txn in txns if txn.outcome == "ok" or txn in chosen]
-            if JUDGES[level](happened, lists):
+            if CHECKS[level](happened, lists):
                 return True
     return False
 
@@ -293,7 +293,7 @@ def fits_weak(level, txns, place, sources, required):
     return True
 
 
-JUDGES = {
+CHECKS = {
     **{f"{prefix}read-committed": partial(keeps_weak, "committed", order) for prefix, order in ORDERS.items()},
     "monotonic-atomic-view": partial(keeps_weak, "monotonic", NO_ORDER),
     "monotonic-read-committed": partial(keeps_weak, "monotonic", SESSION),

@@ -136,7 +136,7 @@ def test_a_verdict_that_claims_nothing_is_left_alone() -> None:
     assert verify(VALID, Verdict("statistics", "valid")) == []
 
 
-def judge_random_history(seed: int) -> tuple[History, Verdict]:
+def check_random_history(seed: int) -> tuple[History, Verdict]:
     random = Random(seed)
     parts = [random_events(random, random_shape(random, True, "mismatch"), None) for _ in range(40)]
     history = History(Header(splitbrain=1, model="cas-register", fail_cas="mismatch"), interleaved(random, parts))
@@ -147,7 +147,7 @@ def test_no_proof_holds_once_its_operations_are_indeterminate() -> None:
     """Without responses there is no evidence, so the verifier must refuse the proof."""
     weakened = 0
     for seed in range(20):
-        history, verdict = judge_random_history(seed)
+        history, verdict = check_random_history(seed)
         for anomaly in verdict.anomalies:
             alone = msgspec.structs.replace(verdict, anomalies=(anomaly,))
             assert verify(history, alone) == []

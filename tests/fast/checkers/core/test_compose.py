@@ -1,4 +1,4 @@
-"""Several checkers judge one history in order and share one budget. One that fails does not stop the others."""
+"""Several checkers check one history in order and share one budget. One that fails does not stop the others."""
 
 from dataclasses import dataclass, field
 

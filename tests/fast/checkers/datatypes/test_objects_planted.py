@@ -46,7 +46,7 @@ def history_of(counterexample, initial=None):
     return History(Header(splitbrain=1, model="", initial=initial), events)
 
 
-def judge(checker, history):
+def check(checker, history):
     verdict = checker.check(history, Budget(10))
     assert verify(history, verdict) == []
     return verdict
@@ -461,7 +461,7 @@ def build_histories(name):
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_planted_mistake_gets_a_small_witness_and_an_explanation(name):
     case = PLANTED[name]
-    verdict = judge(case.checker, history_of(case.counterexample))
+    verdict = check(case.checker, history_of(case.counterexample))
     assert verdict.answer == "invalid"
     by_name = {anomaly.name: anomaly for anomaly in verdict.anomalies}
     anomaly = by_name[case.anomaly]
@@ -474,14 +474,14 @@ def test_a_planted_mistake_gets_a_small_witness_and_an_explanation(name):
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_twin_of_a_planted_mistake_is_valid(name):
     _, twin = build_histories(name)
-    assert judge(PLANTED[name].checker, twin).answer == "valid"
+    assert check(PLANTED[name].checker, twin).answer == "valid"
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_verifier_refuses_the_anomaly_on_the_twin(name):
     case = PLANTED[name]
     history, twin = build_histories(name)
-    anomalies = judge(case.checker, history).anomalies
+    anomalies = check(case.checker, history).anomalies
     anomaly = next(anomaly for anomaly in anomalies if anomaly.name == case.anomaly)
     assert verify(twin, Verdict(case.checker.info.name, "invalid", anomalies=(anomaly,))) != []
 
@@ -489,7 +489,7 @@ def test_the_verifier_refuses_the_anomaly_on_the_twin(name):
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_verifier_refuses_to_call_a_planted_mistake_valid(name):
     history, twin = build_histories(name)
-    assert verify(history, judge(PLANTED[name].checker, twin)) != []
+    assert verify(history, check(PLANTED[name].checker, twin)) != []
 
 
 @pytest.mark.parametrize("checker", [LinearizableCounter(), ExactlyOnce(), FencedLock(), AppendOnly(), SetFull()])
@@ -517,7 +517,7 @@ def test_the_verifier_refuses_empty_and_malformed_certificates(checker):
 @pytest.mark.parametrize("name", ["counted twice", "append lost", "free between two"])
 def test_the_verifier_refuses_an_order_against_real_time(name):
     _, twin = build_histories(name)
-    verdict = judge(PLANTED[name].checker, twin)
+    verdict = check(PLANTED[name].checker, twin)
     certificate = msgspec.json.decode(msgspec.json.encode(verdict.certificate))
     order = certificate["keys"][0]["order"]
     order.reverse()
@@ -545,20 +545,20 @@ UNDECIDED = {
 @pytest.mark.parametrize("name", UNDECIDED)
 def test_an_undecidable_history_is_unknown_with_a_reason(name):
     checker, counterexample, reason = UNDECIDED[name]
-    verdict = judge(checker, history_of(counterexample))
+    verdict = check(checker, history_of(counterexample))
     assert verdict.answer == "unknown"
     assert reason in verdict.reason
 
 
 @pytest.mark.parametrize("checker", [AppendOnly(), SetFull()])
 def test_lists_and_sets_may_start_with_elements(checker):
-    assert judge(checker, history_of([read(0, [1])], initial=[1])).answer == "valid"
-    assert judge(checker, history_of([read(0, [])], initial=[1])).answer == "invalid"
+    assert check(checker, history_of([read(0, [1])], initial=[1])).answer == "valid"
+    assert check(checker, history_of([read(0, [])], initial=[1])).answer == "invalid"
 
 
 def test_an_element_that_was_there_at_first_is_not_new():
-    assert judge(SetFull(), history_of([add(0, 1, False), read(0, [1])], initial=[1])).answer == "valid"
-    assert judge(SetFull(), history_of([add(0, 1, True), read(0, [1])], initial=[1])).answer == "invalid"
+    assert check(SetFull(), history_of([add(0, 1, False), read(0, [1])], initial=[1])).answer == "valid"
+    assert check(SetFull(), history_of([add(0, 1, True), read(0, [1])], initial=[1])).answer == "invalid"
 
 
 @pytest.mark.parametrize(
@@ -579,8 +579,8 @@ def test_the_verdict_is_unknown_if_the_budget_is_spent(checker, counterexample):
 
 
 def test_a_counter_may_start_anywhere():
-    assert judge(LinearizableCounter(), history_of([increment(0, 8), read(1, 8)], initial=7)).answer == "valid"
-    assert judge(LinearizableCounter(), history_of([read(1, 6)], initial=7)).answer == "invalid"
+    assert check(LinearizableCounter(), history_of([increment(0, 8), read(1, 8)], initial=7)).answer == "valid"
+    assert check(LinearizableCounter(), history_of([read(1, 6)], initial=7)).answer == "invalid"
 
 
 @pytest.mark.parametrize("checker", [LinearizableCounter(), Linearizability("counter")])
@@ -591,7 +591,7 @@ def test_the_verdict_on_sums_of_fractions_is_unknown(checker):
         ([add(0, 0.1), increment(0, 1.1)], 0),
         ([add(0, 1)], 0.1),
     ):
-        verdict = judge(checker, history_of([*counterexample, read(1, 0.3)], initial))
+        verdict = check(checker, history_of([*counterexample, read(1, 0.3)], initial))
         assert verdict.answer == "unknown"
         assert any(word in verdict.reason for word in ("fractions", "whole number")), verdict.reason
 
@@ -600,11 +600,11 @@ def test_a_counter_with_fractions_does_not_hide_a_violation_on_another_key():
     stale_read = history_of([increment(0, None), read(1, 0)]).events
     fraction = history_of([add(0, 0.1)]).events
     on_other_key = [msgspec.structs.replace(op, key="x", index=op.index + len(stale_read)) for op in fraction]
-    verdict = judge(Linearizability("counter"), History(Header(), [*stale_read, *on_other_key]))
+    verdict = check(Linearizability("counter"), History(Header(), [*stale_read, *on_other_key]))
     assert [anomaly.key for anomaly in verdict.anomalies] == ["k"]
 
 
 def test_increments_by_other_amounts_are_held_to_their_bounds():
     counterexample = [increment(0, 5, by=5), increment(1, "info", by=-2), read(2, 6)]
-    [anomaly] = judge(LinearizableCounter(), history_of(counterexample)).anomalies
+    [anomaly] = check(LinearizableCounter(), history_of(counterexample)).anomalies
     assert "at least 3 and at most 5" in anomaly.sentence

@@ -48,7 +48,7 @@ def history_of(counterexample, initial=None):
     return History(Header(initial=initial), events)
 
 
-def judge(model, counterexample, initial=None):
+def check(model, counterexample, initial=None):
     history = history_of(counterexample, initial)
     verdict = Linearizability(model).check(history, Budget(10))
     assert verify(history, verdict, Linearizability(model)) == []
@@ -245,7 +245,7 @@ VIOLATIONS = {
     ("model", "counterexample", "name", "witness_size", "sentence"), VIOLATIONS.values(), ids=VIOLATIONS
 )
 def test_a_violation_gets_a_small_witness_and_an_explanation(model, counterexample, name, witness_size, sentence):
-    verdict = judge(model, counterexample)
+    verdict = check(model, counterexample)
     assert verdict.answer == "invalid"
     [anomaly] = verdict.anomalies
     assert anomaly.name == name
@@ -297,7 +297,7 @@ VALID = {
 
 @pytest.mark.parametrize(("model", "counterexample"), VALID.values(), ids=VALID)
 def test_a_linearizable_history_is_valid(model, counterexample):
-    assert judge(model, counterexample).answer == "valid"
+    assert check(model, counterexample).answer == "valid"
 
 
 NEEDS_SEARCH = {
@@ -323,8 +323,8 @@ def test_an_empty_history_has_an_empty_order(model):
 
 
 def test_a_lock_that_is_held_at_first_must_be_released_first():
-    assert judge("mutex", [(0, "release", None, None)], initial=True).answer == "valid"
-    assert judge("mutex", [(0, "acquire", None, None)], initial=True).answer == "invalid"
+    assert check("mutex", [(0, "release", None, None)], initial=True).answer == "valid"
+    assert check("mutex", [(0, "acquire", None, None)], initial=True).answer == "invalid"
 
 
 def test_the_verifier_refuses_an_incomplete_or_wrong_order():
@@ -366,10 +366,10 @@ def make_long_counterexample(model, random, length):
 
 
 @pytest.mark.parametrize("model", ["queue", "stack"])
-def test_long_histories_are_judged_and_confirmed(model):
+def test_long_histories_are_checked_and_confirmed(model):
     random = Random(5)
     counterexample = make_long_counterexample(model, random, 6_000)
-    assert judge(model, counterexample).answer == "valid"
+    assert check(model, counterexample).answer == "valid"
 
     # Swap the answers of two removals that are far apart.
     removals = []
@@ -384,6 +384,6 @@ def test_long_histories_are_judged_and_confirmed(model):
     counterexample[first] = (*first_call, second_answer)
     counterexample[second] = (*second_call, first_answer)
 
-    verdict = judge(model, counterexample)
+    verdict = check(model, counterexample)
     assert verdict.answer == "invalid"
     assert len(verdict.anomalies[0].ops) <= 6

@@ -11,7 +11,7 @@ from tests.support.made_histories import Script
 from tests.support.oracle.rechecked import verify
 
 
-def judge(script, truncated=""):
+def check(script, truncated=""):
     history = script.history(truncated)
     verdict = Durability().check(history, Budget(10))
     assert verify(history, verdict) == []
@@ -20,7 +20,7 @@ def judge(script, truncated=""):
 
 def find_lost_writes(script):
     """Return the index of each write that the checker calls lost."""
-    verdict = judge(script)
+    verdict = check(script)
     expected = "invalid" if verdict.anomalies else "valid"
     assert verdict.answer == expected, verdict.reason
     return [anomaly.ops[0] for anomaly in verdict.anomalies]
@@ -32,7 +32,7 @@ def test_an_acknowledged_write_that_no_final_read_shows_is_lost():
     write = script.write(4, 17, (1, 9), key="k")
     script.wait(3)
     finals = [script.read(1, 12, (1, 4), node="n1"), script.read(2, 12, (1, 4), node="n2")]
-    verdict = judge(script)
+    verdict = check(script)
     (anomaly,) = verdict.anomalies
     assert anomaly.name == "lost-write"
     assert anomaly.guarantee == "durability"
@@ -113,7 +113,7 @@ def test_an_indeterminate_write_cannot_be_lost():
     script.write(1, 12, end="info")
     script.write(1, 13, end="fail")
     script.read(2, None)
-    assert judge(script).anomalies == ()
+    assert check(script).anomalies == ()
 
 
 def test_the_initial_value_came_before_every_write():
@@ -127,7 +127,7 @@ def test_a_write_is_lost_if_the_final_reads_return_only_garbage():
     script = Script()
     write = script.write(1, 12)
     script.read(2, 99)
-    (anomaly,) = judge(script).anomalies
+    (anomaly,) = check(script).anomalies
     assert (anomaly.name, anomaly.ops[0]) == ("garbage-read", write)
     assert "values that nobody wrote, such as 99" in anomaly.sentence
 
@@ -138,7 +138,7 @@ def test_a_final_read_of_garbage_hides_no_loss():
     write = script.write(1, 17)
     script.read(2, 99)
     script.read(2, 12)
-    assert [(anomaly.name, anomaly.ops[0]) for anomaly in judge(script).anomalies] == [("lost-write", write)]
+    assert [(anomaly.name, anomaly.ops[0]) for anomaly in check(script).anomalies] == [("lost-write", write)]
 
 
 def test_a_value_written_twice_may_come_from_either_write():
@@ -169,7 +169,7 @@ def test_versions_against_real_time_are_not_believed():
     script.event(2, "ok", "write", 9, version=(1, 31))
     script.read(1, 12, (2, 1))
     assert find_lost_writes(script) == [concurrent, write]
-    assert {anomaly.certificate["by"] for anomaly in judge(script).anomalies} == {"real-time"}
+    assert {anomaly.certificate["by"] for anomaly in check(script).anomalies} == {"real-time"}
 
 
 def test_a_value_that_a_cas_observed_is_older_than_later_writes():
@@ -209,7 +209,7 @@ def test_reads_before_the_last_fault_was_healed_are_not_final():
     script.write(4, 17)
     script.read(1, 12)
     script.fault("stop")
-    verdict = judge(script)
+    verdict = check(script)
     assert verdict.answer == "unknown"
     assert verdict.reason == "1 of 1 keys were never read after the last write and the last fault."
 
@@ -219,7 +219,7 @@ def test_a_fault_that_was_never_healed_leaves_no_final_read():
     script.write(4, 17)
     script.fault("start")
     script.read(1, None)
-    assert judge(script).reason == "the fault partition-1 was never healed, so no read is final."
+    assert check(script).reason == "the fault partition-1 was never healed, so no read is final."
 
 
 def test_the_tail_of_a_run_that_was_cut_off_is_not_final():
@@ -227,9 +227,9 @@ def test_the_tail_of_a_run_that_was_cut_off_is_not_final():
     script.write(1, 3, key="other")
     script.write(4, 17)
     script.read(1, None)
-    assert judge(script).reason == "1 of 2 keys were never read after the last write and the last fault."
+    assert check(script).reason == "1 of 2 keys were never read after the last write and the last fault."
     script.read(1, 3, key="other")
-    assert judge(script, truncated="cut off").reason.startswith("the history was cut off")
+    assert check(script, truncated="cut off").reason.startswith("the history was cut off")
 
 
 def test_a_key_whose_final_reads_fail_is_undecided():
@@ -238,7 +238,7 @@ def test_a_key_whose_final_reads_fail_is_undecided():
     script.write(4, 17)
     script.read(1, 3, key="other")
     script.read(1, None, end="fail")
-    verdict = judge(script)
+    verdict = check(script)
     assert verdict.answer == "unknown"
     assert verdict.reason == "no final read of k succeeded; keys decided, with nothing lost: 1 of 2."
 
@@ -255,7 +255,7 @@ def test_a_lost_write_counts_although_another_key_is_undecided():
 def test_a_history_without_writes_does_not_show_durability():
     script = Script()
     script.read(1, None)
-    assert judge(script).reason == "no write was acknowledged."
+    assert check(script).reason == "no write was acknowledged."
 
 
 def test_a_spent_budget_leaves_the_rest_undecided():
@@ -271,7 +271,7 @@ def test_a_hundred_lost_writes_are_reported_and_all_are_counted():
     for value in range(150):
         script.write(1, value, (1, value + 1))
     script.read(1, None, (0, 0))
-    verdict = judge(script)
+    verdict = check(script)
     assert len(verdict.anomalies) == 100
     assert verdict.counts["anomalies"] == 150
 
@@ -318,13 +318,13 @@ def test_the_number_of_lost_writes_is_a_lower_bound_if_a_write_was_overwritten()
     script.write(1, 2)
     script.write(1, 3)
     script.read(1, 2)
-    verdict = judge(script)
+    verdict = check(script)
     assert verdict.counts["lost_is_lower_bound"] == 1
     assert verdict.summary == "At least 1 of 3 acknowledged writes were lost; 1 was verified."
 
 
-def judge_miss_by(node, *, seen_later=False, other_key_lags=False, fails_over=False, forwards=False):
-    """Judge a script in which n1 acknowledges 1 and 2, then `node` returns 1, and then 3 overwrites the key.
+def check_miss_by(node, *, seen_later=False, other_key_lags=False, fails_over=False, forwards=False):
+    """Check a script in which n1 acknowledges 1 and 2, then `node` returns 1, and then 3 overwrites the key.
 
     Args:
         node: The node that misses the write of 2.
@@ -353,21 +353,21 @@ def judge_miss_by(node, *, seen_later=False, other_key_lags=False, fails_over=Fa
     script.write(1, 3, node="n1")
     script.read(2, 3, node="n1")
     script.read(2, other_value, key="other", node="n1")
-    return judge(script)
+    return check(script)
 
 
 @pytest.mark.parametrize("node", ["n1", "n2", None])
 def test_a_write_that_was_missed_never_seen_and_overwritten_leaves_durability_undecided(node):
-    verdict = judge_miss_by(node)
+    verdict = check_miss_by(node)
     assert verdict.answer == "unknown"
     assert verdict.counts["missed_writes"] == 1
     assert verdict.reason.startswith("1 acknowledged write was missed, never seen again and then overwritten")
-    assert judge_miss_by(node, seen_later=True).answer == "valid"
+    assert check_miss_by(node, seen_later=True).answer == "valid"
 
 
 def test_where_followers_are_known_to_lag_only_a_miss_of_the_leader_counts():
-    assert judge_miss_by("n2", other_key_lags=True).answer == "valid"
-    assert judge_miss_by("n1", other_key_lags=True).answer == "unknown"
+    assert check_miss_by("n2", other_key_lags=True).answer == "valid"
+    assert check_miss_by("n1", other_key_lags=True).answer == "unknown"
 
 
 @pytest.mark.parametrize(("applied", "answer"), [((1, 1), "valid"), ((2, 3), "unknown")])
@@ -379,16 +379,16 @@ def test_a_follower_that_says_it_is_behind_has_only_lagged(applied, answer):
     script.event(2, "ok", "read", 1, version=(1, 1), applied=applied, node="n2")
     script.write(1, 3, (2, 4), node="n1")
     script.read(2, 3, (2, 4), node="n1")
-    assert judge(script).answer == answer
+    assert check(script).answer == answer
 
 
 def test_where_every_node_takes_writes_an_acknowledgement_shows_no_leader():
-    assert judge_miss_by("n1", forwards=True, other_key_lags=True).answer == "valid"
-    assert judge_miss_by("n1", forwards=True).answer == "unknown"
+    assert check_miss_by("n1", forwards=True, other_key_lags=True).answer == "valid"
+    assert check_miss_by("n1", forwards=True).answer == "unknown"
 
 
 def test_a_miss_of_a_new_leader_counts():
-    assert judge_miss_by("n2", fails_over=True).answer == "unknown"
+    assert check_miss_by("n2", fails_over=True).answer == "unknown"
 
 
 def test_a_compare_and_set_that_replaces_an_older_value_misses_a_write():
@@ -397,10 +397,10 @@ def test_a_compare_and_set_that_replaces_an_older_value_misses_a_write():
     script.write(1, 2)
     script.cas(2, 1, 3)
     script.read(2, 3)
-    assert judge(script).counts["missed_writes"] == 1
+    assert check(script).counts["missed_writes"] == 1
 
 
-def judge_partial_read_back(*reads, cut):
+def check_partial_read_back(*reads, cut):
     """Two write-once keys, a and b, and these final reads of a."""
     script = Script()
     script.write(1, 1, key="a")
@@ -410,19 +410,19 @@ def judge_partial_read_back(*reads, cut):
         script.read(1, value, key="a")
     if cut:
         script.event(NEMESIS, "info", READS_CUT)
-    return judge(script)
+    return check(script)
 
 
 def test_writes_that_there_was_no_time_to_read_back_count_as_not_verified():
-    verdict = judge_partial_read_back(1, cut=True)
+    verdict = check_partial_read_back(1, cut=True)
     assert verdict.answer == "valid"
     assert verdict.counts["verified_writes"] == 1
     assert verdict.counts["unread_writes"] == 1
     assert verdict.summary == "No loss found; 1 of 2 writes were verified. The time was too short to read back 1."
-    assert judge_partial_read_back(cut=True).answer == "unknown", "nothing was verified"
-    assert judge_partial_read_back(1, cut=False).answer == "unknown", "nothing explains why b was not read"
+    assert check_partial_read_back(cut=True).answer == "unknown", "nothing was verified"
+    assert check_partial_read_back(1, cut=False).answer == "unknown", "nothing explains why b was not read"
 
 
 @pytest.mark.parametrize("cut", [True, False])
 def test_a_loss_counts_although_other_keys_were_not_read_back(cut):
-    assert judge_partial_read_back(None, cut=cut).summary.startswith("At least 1 of 2 acknowledged writes were lost")
+    assert check_partial_read_back(None, cut=cut).summary.startswith("At least 1 of 2 acknowledged writes were lost")

@@ -39,7 +39,7 @@ def lie(random, f, argument):
 STORE = Object(initial="", ask=ask, do=do, lies=lie, reads=("get",))
 
 
-def judge(events, header):
+def check(events, header):
     """Return the verified answer. For the oracle a refusal is a result, and in a history it is a failure."""
     ops = [op.fail("mismatch", value=None) if op.value == REFUSED else op for op in events]
     history = History(header, [msgspec.structs.replace(op, index=index) for index, op in enumerate(ops)])
@@ -52,7 +52,7 @@ def test_a_store_with_compare_and_set_agrees_with_brute_force():
     answers = Counter()
     for seed in range(400):
         events = random_history(Random(seed), STORE)
-        answer = judge(events, Header(1, "kv", fail_cas="mismatch"))
+        answer = check(events, Header(1, "kv", fail_cas="mismatch"))
         assert answer == ("valid" if is_linearizable(events, STORE) else "invalid"), seed
         answers[answer] += 1
     assert answers["invalid"] > 30
@@ -71,7 +71,7 @@ def test_a_history_with_an_unknown_start_is_valid_if_some_first_value_explains_i
         seen = [op.value for op in events if op.type == "ok" and op.f in spec.reads]
         beginnings = [value[:length] for value in seen if isinstance(value, str) for length in range(len(value))]
         holds = any(is_linearizable(events, replace(spec, initial=start)) for start in {*starts, *seen, *beginnings})
-        answer = judge(events, Header(1, model, fail_cas="mismatch", initial_unknown=True))
+        answer = check(events, Header(1, model, fail_cas="mismatch", initial_unknown=True))
         assert answer == ("valid" if holds else "invalid"), seed
         answers[answer] += 1
     assert answers["invalid"] > 10

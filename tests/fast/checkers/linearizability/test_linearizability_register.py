@@ -32,7 +32,7 @@ def history_of(lines: list[Line], **header: Any) -> History:
     return History(Header(**(defaults | header)), events)
 
 
-def judge(lines: list[Line], **header: Any) -> Verdict:
+def check(lines: list[Line], **header: Any) -> Verdict:
     history = history_of(lines, **header)
     verdict = Linearizability().check(history, Budget())
     assert verify(history, verdict) == []
@@ -40,7 +40,7 @@ def judge(lines: list[Line], **header: Any) -> Verdict:
 
 
 def only_anomaly(lines: list[Line], **header: Any) -> Anomaly:
-    verdict = judge(lines, **header)
+    verdict = check(lines, **header)
     assert verdict.answer == "invalid"
     [anomaly] = verdict.anomalies
     assert anomaly.guarantee == "linearizability"
@@ -62,41 +62,41 @@ def on_key(key: str, lines: list[Line]) -> list[Line]:
 
 
 def test_an_empty_history_is_valid() -> None:
-    assert judge([]).answer == "valid"
+    assert check([]).answer == "valid"
 
 
 def test_a_read_of_the_initial_value_is_right() -> None:
-    assert judge(operation(0, "read", None)).answer == "valid"
-    assert judge(operation(0, "read", 7), initial=7).answer == "valid"
-    assert judge(operation(0, "read", None), initial=7).answer == "invalid"
+    assert check(operation(0, "read", None)).answer == "valid"
+    assert check(operation(0, "read", 7), initial=7).answer == "valid"
+    assert check(operation(0, "read", None), initial=7).answer == "invalid"
 
 
 def test_operations_that_overlap_may_take_effect_in_any_order() -> None:
     lines = [(0, "invoke", "write", 1), (1, "invoke", "write", 2), (0, "ok", "write", 1), (1, "ok", "write", 2)]
-    assert judge(lines + operation(2, "read", 1)).answer == "valid"
-    assert judge(lines + operation(2, "read", 2)).answer == "valid"
+    assert check(lines + operation(2, "read", 1)).answer == "valid"
+    assert check(lines + operation(2, "read", 2)).answer == "valid"
 
 
 def test_an_indeterminate_write_may_take_effect_much_later() -> None:
     lines = operation(0, "write", 1) + operation(1, "write", 2, "info") + operation(2, "read", 1)
-    assert judge(lines + operation(2, "read", 2)).answer == "valid"
-    assert judge(lines).answer == "valid"
+    assert check(lines + operation(2, "read", 2)).answer == "valid"
+    assert check(lines).answer == "valid"
 
 
 def test_an_unfinished_operation_counts_as_indeterminate() -> None:
     lines = [(0, "invoke", "write", 1), *operation(1, "read", None), *operation(1, "read", 1)]
-    assert judge(lines).answer == "valid"
+    assert check(lines).answer == "valid"
 
 
 def test_an_unanswered_read_is_ignored() -> None:
     lines = operation(0, "write", 1) + operation(1, "read", 5, "info") + operation(2, "read", 6, "fail")
-    assert judge(lines).answer == "valid"
+    assert check(lines).answer == "valid"
 
 
 def test_the_certificate_orders_every_key_by_invocations() -> None:
     lines = on_key("x", operation(0, "write", 1) + operation(0, "read", 1))
     lines += on_key("y", [(1, "invoke", "write", 1)])
-    verdict = judge(lines)
+    verdict = check(lines)
     assert verdict.certificate == {"keys": [{"key": "x", "order": [0, 2]}, {"key": "y", "order": []}]}
     assert verdict.summary == "All 2 keys are linearizable."
     assert verdict.counts["keys"] == 2
@@ -105,9 +105,9 @@ def test_the_certificate_orders_every_key_by_invocations() -> None:
 
 
 def test_values_are_compared_as_json_values() -> None:
-    assert judge(operation(0, "write", 1) + operation(1, "read", 1.0)).answer == "invalid"
-    assert judge(operation(0, "write", True) + operation(1, "read", 1)).answer == "invalid"
-    assert judge(operation(0, "write", [1, {"a": 2}]) + operation(1, "read", [1, {"a": 2}])).answer == "valid"
+    assert check(operation(0, "write", 1) + operation(1, "read", 1.0)).answer == "invalid"
+    assert check(operation(0, "write", True) + operation(1, "read", 1)).answer == "invalid"
+    assert check(operation(0, "write", [1, {"a": 2}]) + operation(1, "read", [1, {"a": 2}])).answer == "valid"
 
 
 # ── violations and their explanations ────────────────────────────────────────────────────────────────────────────────
@@ -191,7 +191,7 @@ def test_an_indeterminate_write_that_was_seen_cannot_vanish() -> None:
     assert only_anomaly(lines).name == "stale-read"
 
 
-def test_repeated_values_are_judged_by_search() -> None:
+def test_repeated_values_are_checked_by_search() -> None:
     lines = (
         operation(0, "write", 1)
         + operation(0, "write", 2)
@@ -227,17 +227,17 @@ def refused(value: list[Any], error: str = "mismatch") -> list[Line]:
 
 def test_the_header_defines_the_meaning_of_a_refusal() -> None:
     lines = operation(0, "write", 1) + refused([1, 2])
-    assert judge(lines, fail_cas="drop").answer == "valid"
-    assert judge(lines, fail_cas="mismatch").answer == "invalid"
-    assert judge(lines, fail_cas="returned").answer == "invalid"
+    assert check(lines, fail_cas="drop").answer == "valid"
+    assert check(lines, fail_cas="mismatch").answer == "invalid"
+    assert check(lines, fail_cas="returned").answer == "invalid"
 
 
 def test_a_refusal_for_another_reason_is_ignored() -> None:
-    assert judge(operation(0, "write", 1) + refused([1, 2], "not-leader: n2"), fail_cas="mismatch").answer == "valid"
+    assert check(operation(0, "write", 1) + refused([1, 2], "not-leader: n2"), fail_cas="mismatch").answer == "valid"
 
 
 def test_a_refusal_that_returns_the_state_is_a_read() -> None:
-    assert judge(operation(0, "write", 1) + refused([7, 2, 1])).answer == "valid"
+    assert check(operation(0, "write", 1) + refused([7, 2, 1])).answer == "valid"
     anomaly = only_anomaly(operation(0, "write", 1) + operation(0, "write", 3) + refused([7, 2, 1]))
     assert anomaly.name == "stale-read"
     assert anomaly.sentence.startswith("p5 found 1 after p0 had written 3")
@@ -253,16 +253,16 @@ def test_a_refusal_that_returns_the_expected_state_is_a_violation() -> None:
 
 def test_a_mutex_is_held_by_one_at_a_time() -> None:
     right = operation(0, "acquire", None) + operation(0, "release", None) + operation(1, "acquire", None)
-    assert judge(right, model="mutex").answer == "valid"
+    assert check(right, model="mutex").answer == "valid"
     anomaly = only_anomaly(operation(0, "acquire", None) + operation(1, "acquire", None), model="mutex")
     assert anomaly.sentence.startswith("p0 and p1 both acquired the lock")
 
 
 def test_an_operation_that_the_model_lacks_is_refused() -> None:
     with pytest.raises(HistoryError, match="Event 0 asks for 'append'; the model register has read, write, cas"):
-        judge(operation(0, "append", 1), model="register")
+        check(operation(0, "append", 1), model="register")
     with pytest.raises(HistoryError, match=r"Event 0: a cas wants \[old, new\], found 3"):
-        judge(operation(0, "cas", 3))
+        check(operation(0, "cas", 3))
 
 
 def test_the_verdict_is_unknown_for_an_unknown_model() -> None:

@@ -1,4 +1,4 @@
-"""A user's model is judged by its own declaration, whatever its name."""
+"""A user's model is checked by its own declaration, whatever its name."""
 
 from dataclasses import replace
 

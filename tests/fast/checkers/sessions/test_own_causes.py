@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.judging.suites import create_checkers
+from splitbrain.harness.analysis.suites import create_checkers
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Random

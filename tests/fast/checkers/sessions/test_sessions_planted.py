@@ -26,7 +26,7 @@ WFR = WritesFollowReads()
 ANY_TIME = Sessions(definition=Definition("convergent"))
 
 
-def judge(checker, script):
+def check(checker, script):
     history = script.history()
     verdict = checker.check(history, Budget(10))
     assert verify(history, verdict) == []
@@ -53,7 +53,7 @@ def read_in_opposite_orders(script):
 
 
 def only_anomaly(checker, script):
-    verdict = judge(checker, script)
+    verdict = check(checker, script)
     assert verdict.answer == "invalid"
     (anomaly,) = list_anomalies(verdict)
     return anomaly
@@ -87,7 +87,7 @@ def test_every_verdict_names_its_definition():
         (Definition("weak", per_key=True), "n order of writes for each session, each key by itself"),
     ):
         for example in (script, broken):
-            assert phrase in judge(Sessions(definition=definition), example).summary
+            assert phrase in check(Sessions(definition=definition), example).summary
 
 
 def test_a_history_without_real_time_is_held_to_a_weaker_definition():
@@ -98,10 +98,10 @@ def test_a_history_without_real_time_is_held_to_a_weaker_definition():
     for value in (2, 1):
         script.read(2, value)
     script.write(3, 3)
-    verdict = judge(Sessions(("read-your-writes", "monotonic-reads")), script)
+    verdict = check(Sessions(("read-your-writes", "monotonic-reads")), script)
     assert verdict.answer == "valid"
     assert "regardless of real time" in verdict.summary
-    assert judge(Sessions(), script).answer == "invalid"  # monotonic writes order 1 before 2
+    assert check(Sessions(), script).answer == "invalid"  # monotonic writes order 1 before 2
 
 
 def test_guarantees_that_only_fail_together_are_named_together():
@@ -110,8 +110,8 @@ def test_guarantees_that_only_fail_together_are_named_together():
     script.write(1, 2, key="b")
     reads = [script.read(2, 2, key="b"), script.read(2, None, key="a")]
     for checker in (RYW, MR, MW, WFR):
-        assert judge(checker, script).answer == "valid"
-    verdict = judge(Sessions(), script)
+        assert check(checker, script).answer == "valid"
+    verdict = check(Sessions(), script)
     assert "1 violation of monotonic-reads together with monotonic-writes in 2 reads" in verdict.summary
     assert {part.checker: part.answer for part in verdict.parts} == {
         "read-your-writes": "valid",
@@ -139,7 +139,7 @@ def test_sessions_that_merely_disagree_keep_a_weaker_definition():
     anomaly = only_anomaly(MR, script)
     assert anomaly.ops == reads
     assert anomaly.sentence == "No order of these writes fits: p1 read 5, then read 7; p2 read 7, then read 5."
-    assert judge(MonotonicReads(definition=Definition("weak")), script).answer == "valid"
+    assert check(MonotonicReads(definition=Definition("weak")), script).answer == "valid"
 
 
 # ── by versions ──────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -155,7 +155,7 @@ def test_a_session_that_misses_its_write_is_shown_by_two_operations():
     assert anomaly.culprit == read
     assert anomaly.key == "k"
     assert anomaly.sentence == "p3 wrote 17 (version 1.12), then read the older 9 (version 1.8) from n4."
-    assert judge(MR, script).answer == "valid"
+    assert check(MR, script).answer == "valid"
 
 
 def test_versions_order_writes_that_overlap():
@@ -177,7 +177,7 @@ def test_versions_against_real_time_break_the_order_of_writes_itself():
     anomaly = only_anomaly(RYW, script)
     assert anomaly.guarantee == "write-order"
     assert anomaly.ops == ops
-    assert judge(ANY_TIME, script).answer == "valid"
+    assert check(ANY_TIME, script).answer == "valid"
 
 
 def test_a_session_whose_second_write_is_older_breaks_monotonic_writes():
@@ -197,14 +197,14 @@ def test_inconsistent_versions_are_ignored(wrong_version):
     version = (1, 12) if wrong_version == (1, 12) else (1, 13)
     script.event(1, "ok", "write", 17, version=version)
     script.read(2, 17, (1, 2))
-    assert judge(Sessions(), script).answer == "valid"
+    assert check(Sessions(), script).answer == "valid"
 
 
 def test_versions_of_each_key_alone_are_not_compared_with_those_of_another():
     script = Script()
     script.write(1, 1, (1, 9), key="a")
     script.write(1, 2, (1, 1), key="b")
-    assert judge(Sessions(), script).answer == "valid"
+    assert check(Sessions(), script).answer == "valid"
 
 
 def test_a_version_tells_which_of_two_equal_writes_was_read():
@@ -212,7 +212,7 @@ def test_a_version_tells_which_of_two_equal_writes_was_read():
         script = script_with_writes(5, 7, 5, versions=[(1, 1), (1, 2), (1, 3)])
         script.read(3, 7, (1, 2))
         script.read(3, 5, read)
-        assert judge(MR, script).answer == answer
+        assert check(MR, script).answer == answer
 
 
 # ── by values ────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -232,20 +232,20 @@ def test_repeated_values_without_versions_are_undecided_only_if_timing_is_ambigu
     script.write(1, 5)
     script.read(1, 5)
     script.write(1, 5)
-    assert judge(Sessions(), script).answer == "valid"
+    assert check(Sessions(), script).answer == "valid"
     script.read(1, 5)
-    verdict = judge(Sessions(), script)
+    verdict = check(Sessions(), script)
     assert verdict.answer == "unknown"
     assert "1 read can be explained by several writes of one value: 5 at k" in verdict.reason
     script.read(2, 99)
-    assert judge(Sessions(), script).answer == "invalid"
+    assert check(Sessions(), script).answer == "invalid"
 
 
 def test_a_read_of_the_initial_value_is_valid_even_if_that_value_is_written_later():
     script = Script(initial=0)
     script.read(1, 0)
     script.write(2, 0)
-    assert judge(MR, script).answer == "valid"
+    assert check(MR, script).answer == "valid"
 
 
 def test_values_are_compared_as_json_values():
@@ -253,10 +253,10 @@ def test_values_are_compared_as_json_values():
     for value in (1, 1.0, True):
         script.write(1, value)
     script.read(1, 1.0)
-    assert judge(RYW, script).answer == "invalid"
+    assert check(RYW, script).answer == "invalid"
     script.events = script.events[:-2]  # take the read back
     script.read(1, True)
-    assert judge(RYW, script).answer == "valid"
+    assert check(RYW, script).answer == "valid"
 
 
 @pytest.mark.parametrize("checker", [RYW, MR, MW, WFR, Pram(), CausalConvergent(), Causal(), Sessions()])
@@ -267,7 +267,7 @@ def test_every_checker_finds_garbage_aborted_and_future_reads(checker):
     aborted = script.read(1, 8)
     future = script.read(1, 7)
     script.write(2, 7)
-    anomalies = list_anomalies(judge(checker, script))
+    anomalies = list_anomalies(check(checker, script))
     assert {anomaly.name: anomaly.culprit for anomaly in anomalies} == {
         "garbage-read": garbage,
         "aborted-read": aborted,
@@ -292,7 +292,7 @@ def test_a_session_need_not_see_the_write_of_another():
     script = Script()
     script.write(1, 17)
     script.read(2, None)
-    assert judge(Sessions(), script).answer == "valid"
+    assert check(Sessions(), script).answer == "valid"
 
 
 @pytest.mark.parametrize("end", ["info", "fail"])
@@ -300,7 +300,7 @@ def test_a_session_need_not_see_its_unacknowledged_write(end):
     script = Script()
     script.write(1, 17, end=end)
     script.read(1, None)
-    assert judge(Sessions(), script).answer == "valid"
+    assert check(Sessions(), script).answer == "valid"
 
 
 def test_a_read_need_not_see_a_concurrent_write_of_its_session():
@@ -309,7 +309,7 @@ def test_a_read_need_not_see_a_concurrent_write_of_its_session():
     script.event(2, "invoke", "read", session="s")
     script.event(1, "ok", "write", 5, session="s")
     script.event(2, "ok", "read", None, session="s")
-    assert judge(Sessions(), script).answer == "valid"
+    assert check(Sessions(), script).answer == "valid"
 
 
 def test_a_session_may_span_processes_and_is_named():
@@ -328,7 +328,7 @@ def test_a_compare_and_set_writes_and_a_failed_one_reads_where_the_header_says_s
     assert set(anomaly.ops) >= {cas, failed}
     without_returned_state = Script(fail_cas="mismatch")
     without_returned_state.events = script.events
-    assert judge(RYW, without_returned_state).answer == "valid"
+    assert check(RYW, without_returned_state).answer == "valid"
 
 
 # ── levels ───────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -341,15 +341,15 @@ def test_an_answer_without_its_question_breaks_causality_but_not_pram():
     script.write(2, "answer", key="b")
     script.read(3, "answer", key="b")
     script.read(3, None, key="a")
-    assert judge(Pram(), script).answer == "valid"
-    assert judge(Causal(), script).answer == judge(CausalConvergent(), script).answer == "invalid"
+    assert check(Pram(), script).answer == "valid"
+    assert check(Causal(), script).answer == check(CausalConvergent(), script).answer == "invalid"
 
 
 def test_causality_and_pram_let_sessions_disagree_on_the_order_of_writes():
     script = script_with_writes(5, 7)
     read_in_opposite_orders(script)
-    assert judge(Causal(), script).answer == judge(Pram(), script).answer == "valid"
-    assert judge(CausalConvergent(), script).answer == "invalid"
+    assert check(Causal(), script).answer == check(Pram(), script).answer == "valid"
+    assert check(CausalConvergent(), script).answer == "invalid"
 
 
 def test_a_read_of_a_causally_overwritten_value_is_explained():
@@ -369,7 +369,7 @@ def test_a_read_of_a_causally_overwritten_value_is_explained():
 def test_a_history_without_registers_is_undecided():
     script = Script()
     script.event(1, "invoke", "txn", [])
-    assert judge(RYW, script).reason == "no operation is a read, a write or a cas."
+    assert check(RYW, script).reason == "no operation is a read, a write or a cas."
 
 
 def test_a_hundred_anomalies_are_kept_and_all_are_counted():
@@ -377,7 +377,7 @@ def test_a_hundred_anomalies_are_kept_and_all_are_counted():
     script.write(1, 5)
     for _ in range(150):
         script.read(1, None)
-    verdict = judge(RYW, script)
+    verdict = check(RYW, script)
     assert len(verdict.anomalies) == 100
     assert verdict.counts["anomalies"] == 150
 

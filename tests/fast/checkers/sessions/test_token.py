@@ -11,7 +11,7 @@ from tests.support.made_histories import Script
 from tests.support.oracle.rechecked import verify
 
 
-def judge(script):
+def check(script):
     history = script.history()
     verdict = Token().check(history, Budget(10))
     assert verify(history, verdict) == []
@@ -29,7 +29,7 @@ def test_a_node_that_answers_before_it_has_reached_the_token_ignores_it():
     script = Script()
     script.write(1, 5, (1, 4))
     culprit = read(script, 5, (1, 4), (1, 8), token=(1, 9))
-    (anomaly,) = judge(script).anomalies
+    (anomaly,) = check(script).anomalies
     assert anomaly.name == "token-ignored"
     assert anomaly.culprit == culprit
     assert anomaly.sentence == "At k, n3 answered a read that carried the token 1.9 when it was only at 1.8."
@@ -40,7 +40,7 @@ def test_a_node_that_returns_an_older_version_than_it_claims_to_have_is_dishones
     script.write(1, 5, (1, 4))
     newer = script.write(1, 6, (1, 7))
     culprit = read(script, 5, (1, 4), (1, 9), token=(1, 7))
-    (anomaly,) = judge(script).anomalies
+    (anomaly,) = check(script).anomalies
     assert anomaly.name == "token-dishonest"
     assert anomaly.ops == (newer, culprit)
     assert anomaly.sentence == (
@@ -54,18 +54,18 @@ def test_a_lagging_node_that_says_so_is_honest():
     script.write(1, 6, (1, 7))
     read(script, 5, (1, 4), (1, 6), token=(1, 5))
     read(script, None, (0, 0), (1, 3))
-    verdict = judge(script)
+    verdict = check(script)
     assert verdict.answer == "valid"
     assert verdict.counts["reads_with_token"] == 1
     assert verdict.counts["reads_with_applied"] == 2
 
 
-def test_reads_without_a_token_are_not_judged():
+def test_reads_without_a_token_are_not_checked():
     script = Script()
     script.write(1, 5, (1, 4))
     script.read(1, 5, (1, 4))
     read(script, None, (0, 0), (1, 9))
-    assert judge(script).answer == "unknown"
+    assert check(script).answer == "unknown"
 
 
 def test_an_indeterminate_write_counts_once_it_has_been_read():
@@ -73,7 +73,7 @@ def test_an_indeterminate_write_counts_once_it_has_been_read():
     script.write(1, 6, end="info")
     read(script, 6, (1, 7), (1, 7))
     read(script, None, (0, 0), (1, 9), token=(1, 7))
-    assert judge(script).anomalies[0].name == "token-dishonest"
+    assert check(script).anomalies[0].name == "token-dishonest"
 
 
 def version_at(index):
@@ -81,7 +81,7 @@ def version_at(index):
     return (1 + index // 3, index)
 
 
-def test_many_random_reads_are_judged_as_the_definition_says():
+def test_many_random_reads_are_checked_as_the_definition_says():
     random = Random(5)
 
     def draw_below(limit):
@@ -105,7 +105,7 @@ def test_many_random_reads_are_judged_as_the_definition_says():
             if applied < token or newest > versions[value]:
                 culprits.add(begin)
 
-        assert {anomaly.culprit for anomaly in judge(script).anomalies} == culprits
+        assert {anomaly.culprit for anomaly in check(script).anomalies} == culprits
         violations += bool(culprits)
     assert 500 < violations < 2990
 
@@ -151,6 +151,6 @@ def test_a_node_is_not_blamed_if_it_lacks_what_another_one_served_in_an_earlier_
     script.write(1, 5, (1, 4))
     script.write(1, 6, (1, 7))
     read(script, 5, (1, 4), (2, 6), token=(1, 7))
-    (anomaly,) = judge(script).anomalies
+    (anomaly,) = check(script).anomalies
     assert anomaly.name == "token-withdrawn"
     assert anomaly.sentence.endswith("served 1.7. Either that version was rolled back, or n3 lacks it.")

@@ -10,7 +10,7 @@ from tests.support.made_histories import Script
 from tests.support.oracle.rechecked import verify
 
 
-def judge(script, **bounds):
+def check(script, **bounds):
     history = script.history()
     verdict = Staleness(**bounds).check(history, Budget(10))
     assert verify(history, verdict) == []
@@ -34,7 +34,7 @@ def script_with_lag(versions=True):
 
 @pytest.mark.parametrize("versions", [True, False])
 def test_writes_that_were_complete_and_missed_are_counted_in_writes_and_in_time(versions):
-    verdict = judge(script_with_lag(versions))
+    verdict = check(script_with_lag(versions))
     assert verdict.answer == "valid"
     assert verdict.counts["reads"] == 2
     assert verdict.counts["stale_reads"] == 1
@@ -51,7 +51,7 @@ def test_writes_that_were_complete_and_missed_are_counted_in_writes_and_in_time(
 
 def test_a_bound_on_k_turns_the_measure_into_a_verdict():
     script = script_with_lag()
-    verdict = judge(script, k_max=2)
+    verdict = check(script, k_max=2)
     assert verdict.answer == "invalid"
     (anomaly,) = verdict.anomalies
     assert anomaly.sentence == (
@@ -60,12 +60,12 @@ def test_a_bound_on_k_turns_the_measure_into_a_verdict():
     )
     assert anomaly.ops == (2, 4, 6)
     assert anomaly.culprit == 6
-    assert judge(script, k_max=3).answer == "valid"
+    assert check(script, k_max=3).answer == "valid"
 
 
 def test_a_bound_on_time_turns_the_measure_into_a_verdict():
-    assert judge(script_with_lag(), delta_ms_max=3.9).answer == "invalid"
-    assert judge(script_with_lag(), delta_ms_max=4.0).answer == "valid"
+    assert check(script_with_lag(), delta_ms_max=3.9).answer == "invalid"
+    assert check(script_with_lag(), delta_ms_max=4.0).answer == "valid"
 
 
 def test_each_node_and_each_fault_has_its_own_figures():
@@ -76,7 +76,7 @@ def test_each_node_and_each_fault_has_its_own_figures():
     script.read(2, 1, (1, 1), node="n1")
     script.fault("stop")
     script.read(2, 2, (1, 2), node="n2")
-    parts = {part.checker: part.counts["stale_reads"] for part in judge(script).parts}
+    parts = {part.checker: part.counts["stale_reads"] for part in check(script).parts}
     assert parts == {
         "staleness: node n1": 1,
         "staleness: node n2": 0,
@@ -90,12 +90,12 @@ def test_without_versions_a_key_has_a_least_k_and_a_gamma():
     for value in (1, 2):
         script.write(1, value)
     script.read(1, 1)
-    verdict = judge(script)
+    verdict = check(script)
     assert verdict.counts["keys_2_atomic"] == 1
     assert verdict.measures["gamma_ms_max"] == verdict.measures["gamma_ms_read_p99"] == 1.0
     assert verdict.measures["delta_atomicity_ms_max"] == pytest.approx(1.0, abs=0.002)
-    assert judge(script, k_max=2).answer == "valid"
-    assert "not known of 1 of 1 keys" in judge(script, delta_ms_max=100.0).reason
+    assert check(script, k_max=2).answer == "valid"
+    assert "not known of 1 of 1 keys" in check(script, delta_ms_max=100.0).reason
 
 
 def test_gamma_of_reads_is_reported_by_node_and_by_fault():
@@ -106,7 +106,7 @@ def test_gamma_of_reads_is_reported_by_node_and_by_fault():
     script.read(1, 1, node="n1")
     script.fault("stop")
     script.read(1, 2, node="n2")
-    verdict = judge(script)
+    verdict = check(script)
     gammas = {part.checker: part.measures["gamma_ms_read_max"] for part in verdict.parts}
     assert gammas.pop("staleness: node n1") == gammas.pop("staleness: during partition-1") > 0
     assert gammas == {"staleness: node n2": verdict.measures["gamma_ms_max"], "staleness: outside of faults": 3.0}
@@ -120,13 +120,13 @@ def test_an_indeterminate_write_counts_from_when_somebody_had_read_it():
     script.read(3, 1, (1, 1))
     script.read(3, 2, (1, 2))
     script.read(4, 1, (1, 1))
-    assert judge(script).counts["stale_reads"] == 1
+    assert check(script).counts["stale_reads"] == 1
 
 
 def test_nothing_to_measure_is_unknown():
     script = Script()
     script.write(1, 1)
-    assert judge(script).answer == "unknown"
+    assert check(script).answer == "unknown"
 
 
 def test_the_verifier_refuses_wrong_figures():

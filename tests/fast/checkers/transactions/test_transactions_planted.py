@@ -68,7 +68,7 @@ def history_of(counterexample, **header):
     return History(Header(splitbrain=1, model="transactions", **header), events)
 
 
-def judge(history, level=""):
+def check(history, level=""):
     verdict = Transactions(level).check(history, Budget(10))
     assert verify(history, verdict) == []
     return verdict
@@ -361,7 +361,7 @@ PLANTED = {
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_planted_mistake_gets_a_small_witness_and_an_explanation(name):
     case = PLANTED[name]
-    verdict = judge(history_of(case.counterexample))
+    verdict = check(history_of(case.counterexample))
     assert verdict.answer == "invalid"
     assert "broken: " in verdict.summary
     by_name = {anomaly.name: anomaly for anomaly in reversed(verdict.anomalies)}
@@ -374,7 +374,7 @@ def test_a_planted_mistake_gets_a_small_witness_and_an_explanation(name):
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_twin_of_a_planted_mistake_is_valid(name):
-    assert judge(history_of(make_twin(name))).answer == "valid"
+    assert check(history_of(make_twin(name))).answer == "valid"
 
 
 def make_twin(name):
@@ -386,13 +386,13 @@ def make_twin(name):
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_verifier_refuses_the_anomaly_on_the_twin(name):
-    for anomaly in judge(history_of(PLANTED[name].counterexample)).anomalies:
+    for anomaly in check(history_of(PLANTED[name].counterexample)).anomalies:
         assert verify(history_of(make_twin(name)), Verdict("transactions", "invalid", anomalies=(anomaly,))) != []
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_verifier_refuses_to_call_a_planted_mistake_valid(name):
-    verdict_on_twin = judge(history_of(make_twin(name)))
+    verdict_on_twin = check(history_of(make_twin(name)))
     assert verify(history_of(PLANTED[name].counterexample), verdict_on_twin) != []
 
 
@@ -402,7 +402,7 @@ def test_a_history_that_breaks_a_level_breaks_all_stronger_ones(name):
     level = PLANTED[name].level
     for stronger in LEVELS:
         if stronger.implies(BY_NAME[level]):
-            assert judge(history, stronger.name).answer == "invalid", stronger
+            assert check(history, stronger.name).answer == "invalid", stronger
 
 
 def test_the_verifier_refuses_empty_and_malformed_certificates():
@@ -440,7 +440,7 @@ CERTIFIED_COUNTEREXAMPLES = {
 def test_the_verifier_refuses_a_reversed_order(part):
     counterexample, level = CERTIFIED_COUNTEREXAMPLES[part]
     history = history_of(counterexample)
-    verdict = judge(history, level)
+    verdict = check(history, level)
     assert part in verdict.certificate
     certificate = msgspec.json.decode(msgspec.json.encode(verdict.certificate))
     if part == "versions":
@@ -468,8 +468,8 @@ def test_the_verifier_refuses_a_reversed_order(part):
 )
 def test_lists_without_the_appends_that_may_have_been_undone_must_fit_one_order(reads, answer):
     history = history_of(["0 x+1 y+3", "1 x+2 y+4", "9! x+5", "8! x+6", "7? x+7", *reads])
-    assert judge(history, "read-uncommitted").answer == answer
-    strict = judge(history)
+    assert check(history, "read-uncommitted").answer == answer
+    strict = check(history)
     assert (strict.anomalies[0].guarantee == "read-uncommitted") is (answer == "invalid")
     if answer == "valid":
         for anomaly in strict.anomalies:
@@ -499,13 +499,13 @@ def test_a_history_breaks_exactly_the_levels_that_imply_its_weakest(counterexamp
     history = history_of(counterexample)
     for level in LEVELS:
         expected = "invalid" if level.implies(BY_NAME[weakest_broken]) else "valid"
-        assert judge(history, level.name).answer == expected, level.name
-    assert judge(history).summary.startswith(f"Weakest level broken: {weakest_broken}.")
+        assert check(history, level.name).answer == expected, level.name
+    assert check(history).summary.startswith(f"Weakest level broken: {weakest_broken}.")
 
 
-def test_every_synonym_and_every_suggested_weaker_level_can_be_judged():
+def test_every_synonym_and_every_suggested_weaker_level_can_be_checked():
     for name in (*SYNONYMS, *NEXT_WEAKER.values()):
-        assert judge(history_of(["0 x+1"]), name).answer == "valid"
+        assert check(history_of(["0 x+1"]), name).answer == "valid"
 
 
 def test_a_level_of_elle_that_cannot_be_decided_is_refused_with_the_next_weaker_one():
@@ -526,7 +526,7 @@ UNDECIDED = {
 @pytest.mark.parametrize("name", UNDECIDED)
 def test_an_undecidable_history_is_unknown_with_a_reason(name):
     counterexample, header, reason = UNDECIDED[name]
-    verdict = judge(history_of(counterexample, **header))
+    verdict = check(history_of(counterexample, **header))
     assert verdict.answer == "unknown"
     assert reason in verdict.reason
 
@@ -535,14 +535,14 @@ def test_an_undecidable_history_is_unknown_with_a_reason(name):
     ("counterexample", "header"),
     [(["0 x:=1", "1 x:=1"], {}), (["0 x+1", "1 x+1", "2 y="], {}), (["0 x:=7", "1 y->7"], {"initial": 7})],
 )
-def test_a_repeated_value_that_is_never_read_can_be_judged(counterexample, header):
-    assert judge(history_of(counterexample, **header)).answer == "valid"
+def test_a_repeated_value_that_is_never_read_can_be_checked(counterexample, header):
+    assert check(history_of(counterexample, **header)).answer == "valid"
 
 
 @pytest.mark.parametrize("level", ["read-committed", "snapshot-isolation", "strict-serializable"])
 def test_reading_the_initial_value_is_valid_even_if_a_failed_write_had_that_value(level):
-    assert judge(history_of(["0! x:=7", "1 x->7"], initial=7), level).answer == "valid"
-    verdict = judge(history_of(["0! x:=7", "1 x->7"], initial=6), level)
+    assert check(history_of(["0! x:=7", "1 x->7"], initial=7), level).answer == "valid"
+    verdict = check(history_of(["0! x:=7", "1 x->7"], initial=6), level)
     assert [anomaly.name for anomaly in verdict.anomalies] == ["G1a"]
     assert verify(history_of(["0! x:=7", "1 x->7"], initial=7), verdict) != []
 
@@ -550,10 +550,10 @@ def test_reading_the_initial_value_is_valid_even_if_a_failed_write_had_that_valu
 @pytest.mark.parametrize("level", ["strong-session-serializable", "strong-session-snapshot-isolation", "causal"])
 def test_a_session_that_goes_on_after_an_indeterminate_transaction_keeps_its_order(level):
     counterexample = ["0 y:=1", "0? x+3", "0 y->1", "1 x=3"]
-    assert judge(history_of(counterexample), level).answer == "valid"
-    assert judge(history_of(["0 y:=1", "0? x+3", "0 y->", "1 x=3"]), level).answer == "invalid"
+    assert check(history_of(counterexample), level).answer == "valid"
+    assert check(history_of(["0 y:=1", "0? x+3", "0 y->", "1 x=3"]), level).answer == "invalid"
     history = history_of(counterexample)
-    verdict = judge(history, level)
+    verdict = check(history, level)
     if "schedule" not in verdict.certificate and level != "causal":
         order = verdict.certificate["order"]
         forged = msgspec.structs.replace(verdict, certificate=verdict.certificate | {"order": [*order[1:], order[0]]})
@@ -574,13 +574,13 @@ def test_an_unknown_level_is_refused_with_a_list_of_the_known_ones():
 
 def test_the_level_is_the_option_else_the_header_else_strict_serializable():
     counterexample = ["0 x+1", "1 x="]
-    assert judge(history_of(counterexample)).answer == "invalid"
-    assert judge(history_of(counterexample, level="serializable")).answer == "valid"
-    assert judge(history_of(counterexample, level=("best", "strong-serializable"))).answer == "invalid"
-    assert judge(history_of(counterexample, level="serializable"), "strict-serializable").answer == "invalid"
-    assert judge(history_of(counterexample, order="session")).answer == "valid"
+    assert check(history_of(counterexample)).answer == "invalid"
+    assert check(history_of(counterexample, level="serializable")).answer == "valid"
+    assert check(history_of(counterexample, level=("best", "strong-serializable"))).answer == "invalid"
+    assert check(history_of(counterexample, level="serializable"), "strict-serializable").answer == "invalid"
+    assert check(history_of(counterexample, order="session")).answer == "valid"
 
 
 def test_registers_may_start_with_a_value():
-    assert judge(history_of(["0 x->7", "1 x:=8"], initial=7)).answer == "valid"
-    assert judge(history_of(["0 x->", "1 x:=8"], initial=7)).answer == "invalid"
+    assert check(history_of(["0 x->7", "1 x:=8"], initial=7)).answer == "valid"
+    assert check(history_of(["0 x->", "1 x:=8"], initial=7)).answer == "invalid"

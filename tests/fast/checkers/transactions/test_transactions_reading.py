@@ -123,7 +123,7 @@ def test_a_missing_file_is_left_to_the_general_reader(tmp_path):
     assert read_transactions(tmp_path / "none.jsonl") is None
 
 
-def test_values_of_any_kind_are_judged():
+def test_values_of_any_kind_are_checked():
     def history(*transactions):
         events = []
         for process, steps in enumerate(transactions):

@@ -68,7 +68,7 @@ def test_an_artefact_reaches_nothing_outside_of_the_store(tmp_path: Path) -> Non
 
 
 def test_a_night_without_runs_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(UsageError, match="no judged run"):
+    with pytest.raises(UsageError, match="no checked run"):
         merge_night(tmp_path / "store", [tmp_path / "jobs" / "*"])
 
 

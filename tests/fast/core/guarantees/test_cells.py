@@ -14,7 +14,7 @@ GUARANTEES = GuaranteeTable(
     guarantees=("linearizability", "durability", "read-your-writes"),
     possible=lambda options: (options["copies"], options["colour"]) != ("one", "blue"),
 ).narrow(DIMENSIONS, {"kill", "power"})
-JUDGED = {"register": ("linearizability", "durability"), "session": ("durability", "read-your-writes")}
+CHECKED = {"register": ("linearizability", "durability"), "session": ("durability", "read-your-writes")}
 
 
 def list_choices(cell):
@@ -30,7 +30,7 @@ def list_all_pairs():
     values = {
         **GUARANTEES.dimensions,
         "faults": [tuple(sorted(faults)) for faults in GUARANTEES.faults],
-        "workload": list(JUDGED),
+        "workload": list(CHECKED),
     }
     every_pair = set()
     for first, second in combinations(values, 2):
@@ -40,11 +40,11 @@ def list_all_pairs():
 
 
 def test_every_pair_of_choices_is_covered() -> None:
-    assert find_pairs(choose_cells(GUARANTEES, JUDGED)) == list_all_pairs()
+    assert find_pairs(choose_cells(GUARANTEES, CHECKED)) == list_all_pairs()
 
 
 def test_every_safe_pair_is_covered_by_a_row_that_guarantees_everything() -> None:
-    cells = choose_cells(GUARANTEES, JUDGED)
+    cells = choose_cells(GUARANTEES, CHECKED)
     safe_cells = [cell for cell in cells if all(guarantee.holds for guarantee in cell.guarantees.values())]
     covered = find_pairs(safe_cells)
     assert (("sync", False), ("faults", ("kill",))) in covered
@@ -55,15 +55,15 @@ def test_every_safe_pair_is_covered_by_a_row_that_guarantees_everything() -> Non
 
 def test_every_reason_is_covered() -> None:
     reasons = set()
-    for cell in choose_cells(GUARANTEES, JUDGED):
+    for cell in choose_cells(GUARANTEES, CHECKED):
         reasons.update((name, guarantee.reason) for name, guarantee in cell.guarantees.items())
     assert ("durability", "only one copy") in reasons
     assert {(name, "not synced") for name in GUARANTEES.guarantees} <= reasons
 
 
 def test_the_rows_are_few_and_always_the_same() -> None:
-    cells = choose_cells(GUARANTEES, JUDGED)
-    assert cells == choose_cells(GUARANTEES, JUDGED)
+    cells = choose_cells(GUARANTEES, CHECKED)
+    assert cells == choose_cells(GUARANTEES, CHECKED)
     configuration_count = 2 * 2 * 3 - 2  # copies, sync and colour, without the two that have one copy and are blue
     full_size = configuration_count * 4 * 2  # times the sets of faults and the workloads
     assert len(cells) < full_size / 2
@@ -74,7 +74,7 @@ def test_guarantees_narrow_to_what_exists() -> None:
     narrowed = GUARANTEES.narrow(DIMENSIONS | {"colour": ("red",)}, {"kill"})
     assert narrowed.dimensions == {"copies": ("all", "one"), "sync": (True, False), "colour": ("red",)}
     assert list(narrowed.faults) == [frozenset(), frozenset({"kill"})]
-    assert {cell.configuration["colour"] for cell in choose_cells(narrowed, JUDGED)} == {"red"}
+    assert {cell.configuration["colour"] for cell in choose_cells(narrowed, CHECKED)} == {"red"}
 
 
 def test_a_dimension_that_the_system_does_not_have_is_left_out() -> None:

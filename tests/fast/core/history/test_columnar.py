@@ -238,7 +238,7 @@ def test_events_of_a_file_that_has_changed_are_refused(tmp_path: Path) -> None:
     path = write_history(tmp_path / "history.jsonl", random_events(Random(1), [1, 2], [None], 100))
     history = read_history(path)
     path.write_text(path.read_text() + "\n")
-    with pytest.raises(HistoryError, match="was changed while it was judged"):
+    with pytest.raises(HistoryError, match="was changed while it was checked"):
         history.events[3]
 
 

@@ -72,7 +72,7 @@ def draw_drained(random: Random, elements: list[int]) -> list[int]:
     return [element for element in drained if random.random() < 0.9]
 
 
-def test_drains_at_the_end_are_judged_by_what_came_out() -> None:
+def test_drains_at_the_end_are_checked_by_what_came_out() -> None:
     """Valid exactly if each element came out once. A drain with an unknown outcome excuses missing elements."""
     answers = Counter[str]()
     for seed in range(300):

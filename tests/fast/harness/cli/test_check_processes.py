@@ -7,9 +7,9 @@ import pytest
 
 from splitbrain.checkers.core import separate_process
 from splitbrain.checkers.core.compose import check_here
+from splitbrain.harness.analysis import by_key
 from splitbrain.harness.campaigns import executors
 from splitbrain.harness.cli import main
-from splitbrain.harness.judging import by_key
 
 
 @pytest.fixture
@@ -66,7 +66,7 @@ def test_every_job_has_the_memory_limit(tmp_path, memory_limits, pool_sizes, key
     assert memory_limits == [70] * key_count
 
 
-def test_a_stored_run_is_judged_with_the_memory_limit(stored_run, memory_limits):
+def test_a_stored_run_is_checked_with_the_memory_limit(stored_run, memory_limits):
     assert main(["check", stored_run, "--memory", "70"]) == 0
     assert set(memory_limits) == {70}
 

@@ -8,9 +8,9 @@ import stat
 import pytest
 
 from splitbrain.base import registry
+from splitbrain.harness.analysis import suites
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.listing import GROUPS
-from splitbrain.harness.judging import suites
 from splitbrain.history.validate import MODELS
 from splitbrain.plan import Plan
 
@@ -111,7 +111,7 @@ def test_a_model_that_cannot_be_inferred_is_asked_for(tmp_path, capsys):
     assert "--model" in capsys.readouterr().err
 
 
-def test_a_history_that_was_cut_off_is_judged_and_says_so(tmp_path, capsys):
+def test_a_history_that_was_cut_off_is_checked_and_says_so(tmp_path, capsys):
     assert main(["check", save(tmp_path, GOOD + '{"index":4,"time":40,"proc'), "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["truncated"]
 
@@ -181,7 +181,7 @@ def test_list_shows_plugins_that_say_nothing_or_cannot_be_loaded(monkeypatch, ca
 
 
 @pytest.mark.parametrize("read_value", ([], [1]))
-def test_a_long_history_of_transactions_is_judged_like_a_short_one(read_value, tmp_path, monkeypatch, capsys):
+def test_a_long_history_of_transactions_is_checked_like_a_short_one(read_value, tmp_path, monkeypatch, capsys):
     from splitbrain.history import reader
 
     path = tmp_path / "history.jsonl"
@@ -243,7 +243,7 @@ def test_every_model_that_is_declared_has_the_functions_that_readers_know():
         assert {*registry.load("models", name).fs} <= {*MODELS[name]}, name
 
 
-def test_transactions_without_a_name_are_judged(tmp_path, capsys):
+def test_transactions_without_a_name_are_checked(tmp_path, capsys):
     dirty = """[{"index":0,"process":0,"type":"invoke","value":[["append","x",1]]},
  {"index":1,"process":0,"type":"fail","value":[["append","x",1]]},
  {"index":2,"process":1,"type":"invoke","value":[["r","x",null]]},
@@ -282,7 +282,7 @@ def test_a_definition_of_session_guarantees_that_makes_no_sense_is_refused(optio
     assert "--sessions must be one of real-time, convergent, weak, and per-key" in capsys.readouterr().err
 
 
-def test_a_history_without_real_time_is_judged_by_session_order(tmp_path, capsys):
+def test_a_history_without_real_time_is_checked_by_session_order(tmp_path, capsys):
     """The read would be stale if the write before it in the file had ended before it."""
     text = format_sequential([(0, "write", 1, 1), (1, "read", None, None)])
     for model, headline in (
@@ -359,7 +359,7 @@ def test_drains_count_for_delivery_and_are_refused_for_order(tmp_path, capsys):
 @pytest.mark.parametrize(
     "checker", ["append-only", "counter", "durability", "fenced-lock", "set-full", "at-least-once", "transactions"]
 )
-def test_a_checker_that_has_nothing_to_judge_says_so(checker, tmp_path, capsys):
+def test_a_checker_that_has_nothing_to_check_says_so(checker, tmp_path, capsys):
     text = '{"process":0,"f":"ping"}\n{"process":0,"type":"ok","f":"ping"}\n'
     assert main(["check", save(tmp_path, text), "--check", checker]) == 2
     assert "no operation is a" in " ".join(capsys.readouterr().out.split())

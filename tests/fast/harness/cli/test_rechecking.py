@@ -1,4 +1,4 @@
-"""What a re-check of certificates may change, and that reading, judging and re-checking end in time."""
+"""What a re-check of certificates may change, and that reading, checking and re-checking end in time."""
 
 import pytest
 
@@ -52,6 +52,6 @@ def test_the_command_rechecks_as_much_as_it_is_asked_to(tmp_path, monkeypatch, c
 def test_a_file_that_takes_too_long_to_read_is_inconclusive(tmp_path, monkeypatch, capsys):
     path = tmp_path / "history.jsonl"
     path.write_text("")
-    monkeypatch.setattr("splitbrain.harness.judging.whole_history.load_history", lambda path, given: endless(path))
+    monkeypatch.setattr("splitbrain.harness.analysis.whole_history.load_history", lambda path, given: endless(path))
     assert main(["check", str(path), "--model", "register", "--check-timeout", "0.1"]) == 2
     assert "takes longer than the budget of 0.1 s" in capsys.readouterr().err

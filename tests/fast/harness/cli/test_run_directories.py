@@ -59,7 +59,7 @@ def test_inputs_are_not_read_through_a_link(
     )
 
 
-def test_a_run_that_cannot_be_written_to_is_still_judged(run: Run, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_run_that_cannot_be_written_to_is_still_checked(run: Run, capsys: pytest.CaptureFixture[str]) -> None:
     (run.path / "verdict.json").unlink()
     (run.path / "verdict.json").mkdir()  # a read-only file would not stop root
     capsys.readouterr()
@@ -71,7 +71,7 @@ def test_a_run_that_cannot_be_written_to_is_still_judged(run: Run, capsys: pytes
     )
 
 
-def test_a_run_of_a_system_that_is_not_installed_is_still_judged(
+def test_a_run_of_a_system_that_is_not_installed_is_still_checked(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     stored = create_run(tmp_path, Plan(seed=1, system="not-installed-here"))

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from splitbrain.base import registry
+from splitbrain.harness.analysis import suites
+from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.check import _check
-from splitbrain.harness.judging import suites
-from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.publishing import pages
 from splitbrain.plan import Plan
 from splitbrain.verdicts.states import find_level_states
@@ -42,7 +42,7 @@ def save(model, operations, end="ok"):
 
 def find_levels(**options):
     checked = _check(CheckOptions(Path(FILE), **options), lambda _: None)
-    return find_level_states([*checked.result.verdicts, *pages.judge_levels(checked.result, checked.history)])
+    return find_level_states([*checked.result.verdicts, *pages.check_levels(checked.result, checked.history)])
 
 
 CORRECT = [
@@ -65,7 +65,7 @@ def test_no_checker_accuses_a_correct_history(model, operations):
 
 def test_a_run_refuses_a_checker_of_another_model(capsys):
     assert main(["run", "--workload", "set", "--check", "monotonic-reads", "--time-limit", "1"]) == 254
-    assert "monotonic-reads cannot judge the model set" in capsys.readouterr().err
+    assert "monotonic-reads cannot check the model set" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("name", registry.names("workloads"))
@@ -73,7 +73,7 @@ def test_the_checkers_of_a_workload_can_be_named(name):
     workload = registry.load("workloads", name)
     plan = Plan(workload=name, options={option.name: option.default for option in workload.options})
     model = workload.header(plan).model
-    assert [checker.info.name for checker in workload.checkers(plan) if not suites.can_judge(checker, model)] == []
+    assert [checker.info.name for checker in workload.checkers(plan) if not suites.can_check(checker, model)] == []
 
 
 @pytest.mark.parametrize("model", ["register", "session"])
@@ -86,7 +86,7 @@ def test_a_violation_of_real_time_breaks_no_level_that_ignores_it(model, writer,
     assert states["monotonic-reads"].state == states["linearizability"].state == "broken"
 
 
-def test_the_levels_of_registers_are_not_judged_on_a_set():
+def test_the_levels_of_registers_are_not_checked_on_a_set():
     save("grow-set", "0 add 1; 0 add 2; 1 read [1]")
     levels = find_levels(checkers=("linearizability",))
     assert [name for name, level in levels.items() if level.state == "broken"] == ["linearizability"]

@@ -12,8 +12,8 @@ import pytest
 import splitbrain
 from splitbrain.archive.store import Run, open_run
 from splitbrain.base.errors import HistoryError
+from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.cli import main
-from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.history import files
 
 SHORT_RUN = ["run", "--nodes", "3", "--nemesis", "none", "--time-limit", "0.5", "--quiet-period", "0.2", "--seed", "1"]

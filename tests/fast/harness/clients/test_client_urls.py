@@ -97,7 +97,7 @@ def test_a_fixed_host_is_a_running_cluster_whose_command_repeats_the_plan(scheme
     ("scheme", "isolation", "level"),
     [("postgresql", "repeatable-read", "snapshot-isolation"), ("mysql", "repeatable-read", "read-committed")],
 )
-def test_transactions_are_judged_by_the_level_that_they_ask_for(scheme: str, isolation: str, level: str) -> None:
+def test_transactions_are_checked_by_the_level_that_they_ask_for(scheme: str, isolation: str, level: str) -> None:
     options = {"client": f"{scheme}://db", "isolation": isolation}
     assert resolve({"workload": "txn", "options": options}).plan.level == level
 

@@ -9,13 +9,13 @@ from msgspec import structs
 
 from splitbrain.archive.store import Run
 from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.harness.analysis.run_facts import find_log_checkers
 from splitbrain.harness.health.evidence import REQUIREMENTS
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.upgrade import UPGRADED
-from splitbrain.harness.judging.run_facts import find_log_checkers
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.guarantees import find_judged, find_untested_guarantees
-from splitbrain.harness.runs.read_back import read_and_judge
+from splitbrain.harness.runs.guarantees import find_checked, find_untested_guarantees
+from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.answers import MALFORMED
 from splitbrain.history.op import FINAL_READS, NEMESIS
@@ -97,7 +97,7 @@ class RunCopy:
             plan=self.test.plan,
             servers=read_servers(history.events),
             unread_logs=unread,
-            checked=find_judged(self.test),
+            checked=find_checked(self.test),
             untested_guarantees=untested,
             caveats=self.caveats,
         )
@@ -258,7 +258,7 @@ DAMAGES = {
 def test_the_undamaged_run_shows_every_claim(valid_run, tmp_path):
     copy = RunCopy(valid_run, tmp_path / "run")
     copy.save()
-    _, result = read_and_judge(copy.test, copy.run.path)
+    _, result = read_and_check(copy.test, copy.run.path)
     assert result.outcome == "valid"
     assert result.gaps == []
     assert result.claims == valid_run.result.claims
@@ -278,7 +278,7 @@ def test_a_claim_does_not_survive_the_loss_of_evidence_that_it_declares(valid_ru
     DAMAGES[need.__name__](copy)  # a KeyError means that a new need has no entry in DAMAGES yet
     copy.save()
     [gap, *_] = need(copy.evidence())
-    _, result = read_and_judge(copy.test, copy.run.path)
+    _, result = read_and_check(copy.test, copy.run.path)
     [claim] = [claim for claim in result.claims if claim.name == name]
     assert not claim.shown
     assert structs.replace(gap, rule=gap.rule or need.__name__.split("_", 2)[2]) in claim.gaps
@@ -296,7 +296,7 @@ def test_a_cluster_that_accepts_no_write_again_is_blamed_only_with_a_limit(valid
     copy.servers["recovery"]["kind"] = kind
     never_accept_writes_again(copy)
     copy.save()
-    _, result = read_and_judge(copy.test, copy.run.path)
+    _, result = read_and_check(copy.test, copy.run.path)
     assert result.outcome == outcome
     assert not any("healthy" in claim.shown for claim in result.claims)
 
@@ -307,7 +307,7 @@ def test_a_run_is_untested_without_a_readable_record_of_its_servers(valid_run, t
     copy = RunCopy(valid_run, tmp_path / "run")
     copy.events[position]["value"] = value
     copy.save()
-    _, result = read_and_judge(copy.test, copy.run.path)
+    _, result = read_and_check(copy.test, copy.run.path)
     assert result.outcome == "untested"
     assert "Nothing says whether servers exited" in result.reason
 
@@ -317,7 +317,7 @@ def test_a_run_is_untested_without_the_evidence_of_any_step_of_a_fault(valid_run
     copy = RunCopy(valid_run, tmp_path / "run")
     del copy.faults(f)[0]["proven"]
     copy.save()
-    _, result = read_and_judge(copy.test, copy.run.path)
+    _, result = read_and_check(copy.test, copy.run.path)
     assert result.outcome == "untested"
 
 
@@ -326,5 +326,5 @@ def test_a_history_that_was_cut_off_at_the_end_of_a_line_is_not_valid(valid_run,
     copy = RunCopy(valid_run, tmp_path / "run")
     del copy.events[int(share * len(copy.events)) :]
     copy.save()
-    _, result = read_and_judge(copy.test, copy.run.path)
+    _, result = read_and_check(copy.test, copy.run.path)
     assert result.outcome == "untested"

@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.health.exemptions import may_stay_down
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.read_back import read_and_judge
+from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import ServerExit
@@ -134,14 +134,14 @@ def run(system, directory, *faults):
     return execute(resolve(fields, system=system), directory)
 
 
-def test_a_crash_is_a_finding_with_status_and_last_lines_also_when_judged_again(tmp_path):
+def test_a_crash_is_a_finding_with_status_and_last_lines_also_when_checked_again(tmp_path):
     finished = run(CrashingSystem(), tmp_path)
     [anomaly] = finished.anomalies()
     assert finished.result.outcome == "violation"
     assert anomaly.name == "server-exit"
     assert anomaly.sentence.startswith("n3: the server exited with code 1 at ")
     assert anomaly.sentence.endswith("IndexError: list index out of range")
-    _, result = read_and_judge(finished.test, tmp_path)
+    _, result = read_and_check(finished.test, tmp_path)
     assert result.to_json() == finished.result.to_json()
 
 

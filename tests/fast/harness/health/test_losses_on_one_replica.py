@@ -5,9 +5,9 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.checkers.eventual.checker import Eventual
+from splitbrain.harness.analysis.exemptions import CheckedRun
+from splitbrain.harness.analysis.findings import list_findings
 from splitbrain.harness.health.replicas import find_gaps
-from splitbrain.harness.judging.exemptions import CheckedRun
-from splitbrain.harness.judging.findings import list_findings
 from splitbrain.history import History
 from splitbrain.history.audits import Audit, Difference
 from splitbrain.history.header import Header

@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.base.errors import UsageError
 from splitbrain.harness.cli import main, plan_arguments
-from splitbrain.harness.runs.guarantees import find_judged, guarantees_of
+from splitbrain.harness.runs.guarantees import find_checked, guarantees_of
 from splitbrain.harness.runs.repeat_command import repeat_command
 from tests.support.any_machine import pretend_docker_works
 from tests.support.ground_truth import GUARANTEES, MAIN_JOB
@@ -36,7 +36,7 @@ def parse(options):
 )
 def test_it_chooses_the_workload_and_exactly_the_named_checkers(options, workload, checked, level):
     test = parse(options)
-    assert (test.plan.workload, find_judged(test), test.plan.level) == (workload, set(checked), level)
+    assert (test.plan.workload, find_checked(test), test.plan.level) == (workload, set(checked), level)
     assert parse(repeat_command(test.plan).removeprefix("splitbrain run")).plan == test.plan
 
 

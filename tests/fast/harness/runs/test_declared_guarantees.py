@@ -1,4 +1,4 @@
-"""A weak setting excuses only what it explains, and a run is judged by what is guaranteed."""
+"""A weak setting excuses only what it explains, and a run is checked by what is guaranteed."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ import pytest
 
 from splitbrain.archive.store import create_run
 from splitbrain.base.errors import PlanError
+from splitbrain.harness.analysis.installed_kinds import list_installed_kinds
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.judging.installed_kinds import list_installed_kinds
 from splitbrain.harness.publishing import counterexamples
 from splitbrain.harness.runs.guarantees import find_guaranteed, find_untested_guarantees, guarantees_of, may_kill_all
-from splitbrain.harness.runs.read_back import read_and_judge
+from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test
 
@@ -96,7 +96,7 @@ def test_without_durability_a_kill_may_lose_the_only_copy(
         (f"{OWN} --check snapshot-isolation", "snapshot-isolation"),
     ],
 )
-def test_transactions_are_judged_by_the_level_that_is_asked_for_or_else_guaranteed(arguments: str, level: str) -> None:
+def test_transactions_are_checked_by_the_level_that_is_asked_for_or_else_guaranteed(arguments: str, level: str) -> None:
     test = parse(arguments)
     assert test.workload.header(test.plan).level == level
     repeated = plan_arguments.parse(shlex.split(repeat_command(test.plan))[2:])[1]  # without "splitbrain run"
@@ -166,7 +166,7 @@ def test_a_stale_read_does_not_hide_a_bad_update_of_the_same_key(
         lines += [{"process": 0, "type": kind, "f": f, "key": "k", "value": value} for kind in ("invoke", "ok")]
     run = create_run(tmp_path, test.plan)
     run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
-    _, result = read_and_judge(test, run.path)
+    _, result = read_and_check(test, run.path)
     assert any(finding.guaranteed for finding in result.findings) is is_bug
     assert ("does not guarantee" in result.headline) is not is_bug
     why = counterexamples.build_run_counterexample(run, result).why
@@ -189,7 +189,7 @@ def test_a_stale_mismatch_is_a_stale_read_if_the_client_compares_by_reading(
     lines.append({**cas, "type": "fail", "value": [2, 3, 1], "error": "mismatch"})
     run = create_run(tmp_path, test.plan)
     run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
-    _, result = read_and_judge(test, run.path)
+    _, result = read_and_check(test, run.path)
     assert result.outcome == "violation"
     assert any(finding.guaranteed for finding in result.findings) is is_bug
 
@@ -233,7 +233,7 @@ def test_a_committed_append_must_be_in_a_final_read_if_durability_is_guaranteed(
         lines.append({"process": 0, "type": "ok", "f": "txn", "value": [["r", "x", final]]})
     run = create_run(tmp_path, test.plan)
     run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
-    _, result = read_and_judge(test, run.path)
+    _, result = read_and_check(test, run.path)
     assert [verdict.answer for verdict in result.verdicts[:2]] == ["valid", answer]
     expected = {"lost-commit": True} if answer == "invalid" else {}
     assert {finding.kind.name: finding.guaranteed for finding in result.findings} == expected

@@ -51,7 +51,7 @@ def test_a_field_that_is_set_to_the_usual_default_stays_so():
         ({"quiet_s": -1}, "quiet_s must not be below zero"),
         ({"nemesis": ["partion"]}, "no fault 'partion'"),
         ({"options": {"replication": "asink"}}, "cannot be 'asink'"),
-        ({"checkers": ["bank"]}, "cannot judge the model"),
+        ({"checkers": ["bank"]}, "cannot check the model"),
         ({"world": {"schedular": "pct"}}, "has no 'schedular'"),
     ],
 )
@@ -119,12 +119,12 @@ def test_observers_follow_a_run_without_changing_it(tmp_path):
     observers = [RecordingObserver(), RecordingObserver()]
     finished = execute(resolve(SHORT), tmp_path, observers)
     assert observers[0].seen[:4] == ["provision", "set up", ("n1", "n2", "n3"), "main"]
-    assert observers[0].seen[-1] == "judge"
+    assert observers[0].seen[-1] == "analyze"
     assert observers[1].seen == observers[0].seen
     assert finished.digest == run_plan(SHORT).digest
 
 
-def test_ctrl_c_reaches_the_caller_with_the_judged_run(tmp_path):
+def test_ctrl_c_reaches_the_caller_with_the_checked_run(tmp_path):
     class InterruptingObserver(Observer):
         def on_event(self, op):
             if op.index == 40:

@@ -14,10 +14,10 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Sequential
 from splitbrain.guarantees.explain import RunGuarantees
 from splitbrain.guarantees.table import Break, GuaranteeTable, stale_reads
-from splitbrain.harness.judging.exemptions import CheckedRun
-from splitbrain.harness.judging.findings import explain_symptoms, list_findings
-from splitbrain.harness.judging.judge import judge
-from splitbrain.harness.judging.suites import suite_of
+from splitbrain.harness.analysis.analyze import analyze
+from splitbrain.harness.analysis.exemptions import CheckedRun
+from splitbrain.harness.analysis.findings import explain_symptoms, list_findings
+from splitbrain.harness.analysis.suites import suite_of
 from splitbrain.history import Header, History
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.op import NEMESIS, Op
@@ -71,12 +71,12 @@ def make_history(model: str, operations: Sequence[Operation], key: str | None = 
     return History(Header(model=model, **header), events)
 
 
-def judge_by_model(recorded: History) -> Result:
-    return judge(recorded, suite_of(recorded.header), Budget(30.0), title="made")
+def check_by_model(recorded: History) -> Result:
+    return analyze(recorded, suite_of(recorded.header), Budget(30.0), title="made")
 
 
 def counterexample_of(recorded: History) -> Counterexample:
-    result = judge_by_model(recorded)
+    result = check_by_model(recorded)
     return build_counterexample(result, CounterexampleSources(recorded))
 
 
@@ -121,7 +121,7 @@ def test_a_kill_appears_between_the_write_that_it_lost_and_the_read(requested_ms
     kill = build_evidence(
         fault="kill-1", kind="kill", nodes=("n1",), start_ns=requested_ms * MS, stop_ns=38 * MS, proven=True
     )
-    result = judge_by_model(recorded)
+    result = check_by_model(recorded)
     counterexample = build_counterexample(
         msgspec.structs.replace(result, faults=(kill,)), CounterexampleSources(recorded)
     )
@@ -219,10 +219,10 @@ def lost_append() -> History:
     return make_history("list-append", [append, read, read, read], key=None)
 
 
-def test_the_verdict_carries_a_symptom_and_the_judge_says_whether_it_is_a_bug() -> None:
+def test_the_verdict_carries_a_symptom_and_the_check_says_whether_it_is_a_bug() -> None:
     guarantees = RunGuarantees("store", GuaranteeTable({}, guarantees=["transactions"]), {})
-    judged = with_findings(judge_by_model(lost_append()), guarantees)
-    result = msgspec.json.decode(judged.to_json(), type=Result)
+    checked = with_findings(check_by_model(lost_append()), guarantees)
+    result = msgspec.json.decode(checked.to_json(), type=Result)
     [symptom] = result.verdicts[0].symptoms
     assert [(case.earlier, case.culprit, case.key, case.value) for case in symptom.cases] == [(0, 2, "k", 1)]
     assert [(finding.kind.name, finding.guaranteed) for finding in result.symptoms] == [("lost-append", True)]
@@ -233,7 +233,7 @@ def test_the_verdict_carries_a_symptom_and_the_judge_says_whether_it_is_a_bug() 
 
 
 def test_a_result_that_was_stored_without_symptoms_is_told_by_its_anomalies() -> None:
-    stored = msgspec.json.decode(judge_by_model(lost_append()).to_json())
+    stored = msgspec.json.decode(check_by_model(lost_append()).to_json())
     del stored["symptoms"], stored["verdicts"][0]["symptoms"]
     counterexample = build_counterexample(msgspec.convert(stored, Result), CounterexampleSources(lost_append()))
     assert counterexample.headline == "A transaction missed an earlier one"
@@ -241,7 +241,7 @@ def test_a_result_that_was_stored_without_symptoms_is_told_by_its_anomalies() ->
 
 
 def test_a_stored_symptom_cannot_steer_the_terminal_or_name_operations_that_do_not_exist() -> None:
-    stored = msgspec.json.decode(judge_by_model(lost_append()).to_json())
+    stored = msgspec.json.decode(check_by_model(lost_append()).to_json())
     [symptom] = stored["verdicts"][0]["symptoms"]
     symptom["summary"] = "\x1b[2J$client $unknown"
     symptom["cases"].append({"culprit": 99, "earlier": 77})
@@ -457,7 +457,7 @@ def test_a_violation_of_sequential_consistency_has_a_counterexample() -> None:
     writes: list[Operation] = [(0, "write", 1, None, "ok"), (1, "write", 2, None, "ok")]
     reads: list[Operation] = [(client, "read", None, value, "ok") for client, value in ((2, 1), (2, 2), (3, 2), (3, 1))]
     recorded = make_history("register", writes + reads)
-    result = judge(recorded, [Sequential()], Budget(30.0), title="made")
+    result = analyze(recorded, [Sequential()], Budget(30.0), title="made")
     assert result.verdicts[0].anomalies[0].certificate["edges"]
     assert "no order of the operations" in build_counterexample(result, CounterexampleSources(recorded)).summary
 
@@ -466,7 +466,7 @@ def explain_lost_write(settings: dict[str, Any], fault: str) -> Why | None:
     """Return the "why" of a run of the practice store that lost a write under this fault type."""
     recorded = make_history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
     result = msgspec.structs.replace(
-        judge_by_model(recorded), faults=(build_evidence(f"{fault}-1", fault, proven=True),)
+        check_by_model(recorded), faults=(build_evidence(f"{fault}-1", fault, proven=True),)
     )
     result = with_findings(result, RunGuarantees("store", GUARANTEES, SAFE | settings))
     return build_counterexample(result, CounterexampleSources()).why
@@ -489,7 +489,7 @@ def test_a_broken_guarantee_is_called_a_bug() -> None:
 
 def test_a_level_that_transactions_break_is_looked_up_as_a_guarantee_of_transactions() -> None:
     recorded = write_skew()
-    result = judge_by_model(recorded)
+    result = check_by_model(recorded)
     options = {option.name: option.default for option in POSTGRES.options}
     result = with_findings(result, RunGuarantees("postgres", POSTGRES.guarantees, options | {"read": "primary"}))
     reason = build_counterexample(result, CounterexampleSources(recorded)).why
@@ -542,7 +542,7 @@ def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> Non
     ]
     named = make_history("kafka", operations, key=None)
     recorded = History(named.header, [msgspec.structs.replace(event, node=None) for event in named.events])
-    result = judge_by_model(recorded)
+    result = check_by_model(recorded)
     assert steps_of(
         build_counterexample(result, CounterexampleSources(recorded, [elected("n1", 0), elected("n2", 15)]))
     ) == [
@@ -554,7 +554,7 @@ def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> Non
 
 def test_a_counterexample_explains_a_products_custom_fault_and_names_who_answered_an_increment() -> None:
     recorded = make_history("counter", [(0, "increment", 1, 1, "ok")] * 2)
-    result = judge_by_model(recorded)
+    result = check_by_model(recorded)
     fault = build_evidence(fault="defragment-1", kind="etcd-defragment", nodes=("n1",), start_ns=15 * MS, proven=True)
     counterexample = build_counterexample(
         msgspec.structs.replace(result, faults=(fault,)), CounterexampleSources(recorded)
@@ -571,7 +571,7 @@ def test_a_node_loses_power_only_after_its_last_answer() -> None:
         "register", [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok"), (0, "read", None, 1, "ok")]
     )
     power = build_evidence(fault="power-1", kind="power", nodes=("n1",), start_ns=19 * MS, stop_ns=38 * MS, proven=True)
-    result = judge_by_model(recorded)
+    result = check_by_model(recorded)
     counterexample = build_counterexample(
         msgspec.structs.replace(result, faults=(power,)), CounterexampleSources(recorded, [elected("n1", 0)])
     )
@@ -605,7 +605,7 @@ def test_stale_reads_do_not_excuse_a_lost_element(read: str, fsync: str, expecte
         Break("durability linearizability", "nothing is synced", fsync=["never"]),
     )
     recorded = make_history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
-    result = with_findings(judge_by_model(recorded), RunGuarantees("store", guarantees, {"read": read, "fsync": fsync}))
+    result = with_findings(check_by_model(recorded), RunGuarantees("store", guarantees, {"read": read, "fsync": fsync}))
     counterexample = build_counterexample(result, CounterexampleSources(recorded))
     reason = counterexample.why.text if counterexample.why else None
     assert reason == expected
@@ -614,7 +614,7 @@ def test_stale_reads_do_not_excuse_a_lost_element(read: str, fsync: str, expecte
 def test_no_cause_is_named_that_the_example_contradicts() -> None:
     writes: list[Operation] = [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok")]
     recorded = make_history("register", [*writes, (1, "read", None, 1, "ok"), (0, "read", None, 1, "ok")])
-    result = judge_by_model(recorded)
+    result = check_by_model(recorded)
     [named] = build_counterexample(result, CounterexampleSources(recorded)).groups[0].ops
     # Event n happens at 10n ms, so the cut covers only the read that the checker names.
     cut = NodeRow(
@@ -646,7 +646,7 @@ def test_a_counterexample_names_every_kill_that_nobody_planned() -> None:
         proven=True,
         killed_to_heal=("n3",),
     )
-    result = msgspec.structs.replace(judge_by_model(lost_append()), faults=(remount,))
+    result = msgspec.structs.replace(check_by_model(lost_append()), faults=(remount,))
     text = format_counterexample(
         build_counterexample(result, CounterexampleSources(lost_append(), slow_stops=slow_stops)), width=200
     )

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.judging import deviations
-from splitbrain.harness.judging.deviations import find_deviations
-from splitbrain.harness.judging.judge import judge
+from splitbrain.harness.analysis import deviations
+from splitbrain.harness.analysis.analyze import analyze
+from splitbrain.harness.analysis.deviations import find_deviations
 from splitbrain.harness.publishing.counterexamples import build_counterexample_within
 from splitbrain.history import Header, History
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
@@ -70,7 +70,7 @@ class Store:
 
     def tell(self):
         history = self.finish()
-        result = judge(history, [Linearizability("register"), Durability()], Budget(10))
+        result = analyze(history, [Linearizability("register"), Durability()], Budget(10))
         return build_counterexample_within(None, result, history)
 
 
@@ -230,7 +230,7 @@ def test_a_long_key_is_not_checked_again_for_deviations_that_fail_nearby(monkeyp
     store.read("x", copy={"x": 299})
     store.read("x")
     history = History(Header(model="register"), [replace(op, index=index) for index, op in enumerate(store.events)])
-    result = judge(history, [Linearizability()], Budget(60))
+    result = analyze(history, [Linearizability()], Budget(60))
     lengths = []
     run_checker = deviations.run_checker
 

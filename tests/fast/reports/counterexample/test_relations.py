@@ -11,8 +11,8 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.judging.judge import judge
-from splitbrain.harness.judging.suites import suite_of
+from splitbrain.harness.analysis.analyze import analyze
+from splitbrain.harness.analysis.suites import suite_of
 from splitbrain.history import Header, History
 from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
@@ -58,7 +58,7 @@ def record(operations: Sequence[Succeeded], model: str = "register") -> History:
 def counterexample_steps(
     history: History, faults: Sequence[FaultEvidence] = (), events: Sequence[LogEvent] = (), **known: Any
 ) -> list[str]:
-    result = judge(history, suite_of(history.header), Budget(30.0), title="made")
+    result = analyze(history, suite_of(history.header), Budget(30.0), title="made")
     counterexample = build_counterexample(
         msgspec.structs.replace(result, faults=tuple(faults)), CounterexampleSources(history, events, **known)
     )
@@ -244,7 +244,7 @@ def test_a_later_read_of_the_newer_value_is_not_blamed_for_a_stale_one() -> None
             Succeeded(6, 7, "read", result=2, node="n2"),
         ]
     )
-    result = judge(history, suite_of(history.header), Budget(30.0), title="made")
+    result = analyze(history, suite_of(history.header), Budget(30.0), title="made")
     assert result.verdicts[0].anomalies[0].sentence.startswith("p2 read 1 ")
 
 
@@ -293,7 +293,7 @@ def test_a_node_without_known_roles_gets_a_row_that_shows_its_fault() -> None:
         fault="cut-1", kind="partition", nodes=("n2",), detail="n2", start_ns=10 * MS, stop_ns=90 * MS, proven=True
     )
     history = record(MISSED)
-    result = judge(history, suite_of(history.header), Budget(30.0), title="made")
+    result = analyze(history, suite_of(history.header), Budget(30.0), title="made")
     counterexample = build_counterexample(
         msgspec.structs.replace(result, faults=(cut,)), CounterexampleSources(history, [FIRST_ELECTION])
     )
@@ -335,7 +335,7 @@ def test_a_counterexample_names_no_leader_whose_guess_was_taken_back() -> None:
 def test_a_fault_behind_the_application_is_told_in_the_names_of_services() -> None:
     history = record([MISSED[0], MISSED[1]._replace(node="n1")])
     services = [{"name": name, "is_called": name == "app", "is_hit": True} for name in ("app", "db")]
-    result = judge(history, suite_of(history.header), Budget(30.0), title="made")
+    result = analyze(history, suite_of(history.header), Budget(30.0), title="made")
     faults = (kill("n2", 300, 500), kill("n2", 2000, 2500))
     result = msgspec.structs.replace(result, faults=faults, plan={"nodes": 2, "services": services})
     assert [moment.text for moment in build_counterexample(result, CounterexampleSources(history)).moments] == [
@@ -357,7 +357,7 @@ def test_a_counterexample_of_services_shows_the_kill_that_set_a_counter_back() -
     history = record([Succeeded(start, stop, "increment", 1, result) for start, stop, result in increments], "counter")
     services = [{"name": name, "is_called": name == "web", "is_hit": True} for name in ("web", "store", "cache")]
     result = msgspec.structs.replace(
-        judge(history, suite_of(history.header), Budget(30.0), title="made"),
+        analyze(history, suite_of(history.header), Budget(30.0), title="made"),
         faults=(kill("n2", 1000, 2000), kill("n2", 3000, 4000)),
         plan={"nodes": 3, "services": services},
     )

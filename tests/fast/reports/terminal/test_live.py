@@ -68,7 +68,7 @@ def test_a_pipe_gets_the_plan_the_header_each_phase_and_a_line_every_five_second
         clock.now_ns += 90 * SECOND  # a slow start delays no line later on
         panel.phase("main")
         feed(panel, clock, list(busy_history(600).events), clock.now_ns)
-        panel.phase("judge")
+        panel.phase("analyze")
     lines = output_of(screen).splitlines()
     assert lines[0].startswith("leader-follower / register on sim   5 nodes   10 clients")
     assert "faults partition, kill   seed 7" in lines[0]
@@ -81,7 +81,7 @@ def test_a_pipe_gets_the_plan_the_header_each_phase_and_a_line_every_five_second
         moments.append((match[2], float(match[1])))
     assert moments[0] == ("provision", 0.0)
     assert moments[1] == ("main", 90.0)
-    assert moments[-1][0] == "judge"
+    assert moments[-1][0] == "analyze"
     main_times = [seconds for phase, seconds in moments if phase == "main"]
     steps = [later - earlier for earlier, later in itertools.pairwise(main_times)]
     assert len(steps) >= 5

@@ -147,7 +147,7 @@ def test_a_verifier_that_never_polls_is_ended():
         (lambda state, call: sum(range(10**18)), 0.1, "unknown"),
     ],
 )
-def test_a_model_is_judged_even_if_it_is_made_of_lambdas_and_is_ended_if_it_never_returns(step, seconds, answer):
+def test_a_model_is_checked_even_if_it_is_made_of_lambdas_and_is_ended_if_it_never_returns(step, seconds, answer):
     checker = Linearizability(Model(name="mine", fs=("read",), step=step))
     assert run_checker(READS_SEVEN, checker, Budget(seconds)).answer == answer
 

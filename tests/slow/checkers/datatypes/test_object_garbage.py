@@ -80,7 +80,7 @@ def make_garbage(random, functions=None):
 
 
 @pytest.mark.parametrize("checker", CHECKERS, ids=lambda checker: checker.info.name)
-def test_garbage_is_judged_without_a_crash(checker):
+def test_garbage_is_checked_without_a_crash(checker):
     random = Random(11)
     for _ in range(800):
         history = make_garbage(random)
@@ -88,7 +88,7 @@ def test_garbage_is_judged_without_a_crash(checker):
 
 
 @pytest.mark.parametrize("name", FAST_RULES)
-def test_garbage_is_judged_by_a_fast_rule_without_a_crash(name):
+def test_garbage_is_checked_by_a_fast_rule_without_a_crash(name):
     random = Random(11)
     checker = Linearizability(name, may_search=False)
     for _ in range(800):

@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.checkers.datatypes import SetFull
 from splitbrain.history import Header
-from tests.support.comparisons.objects import BUNDLE, bundle, compare, compare_objects, judge
+from tests.support.comparisons.objects import BUNDLE, bundle, check, compare, compare_objects
 from tests.support.oracle.made_objects import CASES, SEARCHED, FakeSetWithRetries
 from tests.support.oracle.objects import idempotent_holds
 from tests.support.torture import some_and_many
@@ -34,7 +34,7 @@ def test_sets_with_elements_added_again_match_brute_force(seeds):
     with_retries = 0
     for seed in seeds:
         events, parts = bundle(seed, FakeSetWithRetries, 8)
-        broken = {anomaly.key for anomaly in judge(SetFull(), Header(splitbrain=1, model="set"), events).anomalies}
+        broken = {anomaly.key for anomaly in check(SetFull(), Header(splitbrain=1, model="set"), events).anomalies}
         assert broken == {key for key, part in enumerate(parts) if not idempotent_holds(part)}, seed
         for key in broken:
             added = [op.value for op in parts[key] if op.f == "add" and op.type == "ok"]

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from splitbrain.history import Header, History
-from tests.support.comparisons.structures import KINDS, compare_fast_path, judge
+from tests.support.comparisons.structures import KINDS, check, compare_fast_path
 from tests.support.oracle import made_structures as made
 from tests.support.oracle import structures as oracle
 from tests.support.oracle.rechecked import verify
@@ -68,9 +68,9 @@ def truncate(events, random):
 
 @cache
 def is_valid(model, seed):
-    """Judge a generated history once for all laws."""
+    """Check a generated history once for all laws."""
     kind = KINDS[model]
-    return judge(model, made.made(seed, kind.fake(seed)), kind.initial).answer == "valid"
+    return check(model, made.made(seed, kind.fake(seed)), kind.initial).answer == "valid"
 
 
 @pytest.mark.parametrize("law", [drop_unseen_insertion, widen, rename_elements, truncate])
@@ -84,7 +84,7 @@ def test_a_transformation_never_makes_a_valid_history_invalid(model, law):
         if is_valid(model, seed):
             after = law(events, random)
             changed += after != events
-            assert after is events or judge(model, after, kind.initial).answer != "invalid", seed
+            assert after is events or check(model, after, kind.initial).answer != "invalid", seed
     # Two of the laws apply only to some models, but all apply to queues and stacks.
     if model in ("queue", "stack") or law in (widen, truncate):
         assert changed
@@ -96,7 +96,7 @@ def test_a_wrong_order_and_a_wrong_witness_are_not_confirmed(model):
     for seed in range(400):
         events = made.made(seed, KINDS[model].fake(seed))
         history = History(Header(), events)
-        verdict = judge(model, events)
+        verdict = check(model, events)
         if verdict.answer == "valid":
             order = verdict.certificate["keys"][0]["order"]
             if len(order) <= 3:

@@ -7,9 +7,9 @@ from splitbrain.checkers.durability.checker import Durability
 from tests.support.comparisons.durability import (
     BUNDLE,
     bundles_with_final_reads,
+    check,
     compare_lost_writes,
     compare_missed_writes,
-    judge,
 )
 from tests.support.oracle import durability as oracle
 from tests.support.torture import some_and_many
@@ -30,7 +30,7 @@ def test_a_write_of_a_repeated_value_is_called_lost_only_if_it_is(seeds):
     # Every write has the value 1 or 2.
     repeated = bundles_with_final_reads(seeds[::5], lambda _maker: None, lambda maker, _number: 1 + maker.below(2))
     for seed, parts, final_from, history in repeated:
-        reported = {anomaly.ops[0] for anomaly in judge(Durability(), history).anomalies}
+        reported = {anomaly.ops[0] for anomaly in check(Durability(), history).anomalies}
         expected = [oracle.lost_writes(part, final_from) for part in parts]
         assert reported <= set().union(*expected), seed
         lost += len(reported)

@@ -33,7 +33,7 @@ def make_checker(name: str, general: bool) -> Linearizability:
     return Linearizability(name)
 
 
-def judge(name: str, events: list[Op], general: bool = True) -> Verdict:
+def check(name: str, events: list[Op], general: bool = True) -> Verdict:
     initial = OBJECTS[name].initial
     if name == "multi-register":
         initial = dict(initial)
@@ -85,11 +85,11 @@ def test_a_transformed_history_stays_linearizable(name: str, change: Change) -> 
     for seed in SEEDS:
         random = Random(seed)
         events = random_history(random, OBJECTS[name])
-        verdict = judge(name, events)
+        verdict = check(name, events)
         if verdict.answer == "valid":
             other = change(random, events, verdict)
             changed += other != events
-            assert other == events or judge(name, other).answer == "valid", f"seed {seed}"
+            assert other == events or check(name, other).answer == "valid", f"seed {seed}"
     assert changed > 3
 
 
@@ -107,7 +107,7 @@ def test_renaming_values_keeps_the_verdict(general: bool) -> None:
         renamed_values = [msgspec.structs.replace(op, value=rename(op.value)) for op in events]
         history = History(Header(splitbrain=1, model="register", initial=rename(0)), renumber(renamed_values))
         after = make_checker("register", general).check(history, Budget())
-        assert after.answer == judge("register", events, general).answer, f"seed {seed}"
+        assert after.answer == check("register", events, general).answer, f"seed {seed}"
 
 
 def test_keys_in_another_order_get_the_same_verdicts() -> None:
@@ -120,7 +120,7 @@ def test_keys_in_another_order_get_the_same_verdicts() -> None:
         events = as_keys(random, parts)
         swapped = [msgspec.structs.replace(op, key=permute(op.key)) for op in events]
         for general in (True, False):
-            before = judge("cas-register", events, general)
-            after = judge("cas-register", swapped, general)
+            before = check("cas-register", events, general)
+            after = check("cas-register", swapped, general)
             broken = {permute(anomaly.key) for anomaly in before.anomalies}
             assert broken == {anomaly.key for anomaly in after.anomalies}

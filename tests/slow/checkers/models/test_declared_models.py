@@ -9,8 +9,8 @@ import pytest
 
 from splitbrain.base import registry
 from splitbrain.checkers import models
+from splitbrain.harness.analysis import suites
 from splitbrain.harness.cli import main
-from splitbrain.harness.judging import suites
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history import Header
 from splitbrain.history.validate import MODELS
@@ -27,7 +27,7 @@ def plugin(tmp_path):
 
 @pytest.fixture
 def check(tmp_path):
-    """Judge one client's calls, each (f, argument, result). Returns the exit code and the verdicts by checker."""
+    """Check one client's calls, each (f, argument, result). Returns the exit code and the verdicts by checker."""
 
     def run(calls, *options):
         events = []
@@ -55,7 +55,7 @@ def test_a_model_in_a_file_is_listed_with_its_summary(plugin, capsys):
     assert "a queue that holds two: offer, take" in capsys.readouterr().out
 
 
-def test_it_is_judged_and_rechecked_by_its_own_checkers(plugin, check):
+def test_it_is_checked_and_rechecked_by_its_own_checkers(plugin, check):
     code, verdicts = check([*OFFERS, ("take", None, "a")], "--plugin", plugin, "--model", "small-queue")
     assert code == 0
     for name in ("linearizability", "unique-ids"):
@@ -102,7 +102,7 @@ def test_a_later_command_in_one_process_may_name_other_plugins(plugin, tmp_path)
     assert main(["check", history, "--plugin", str(renamed), "--model", "tiny-queue"]) == 1
 
 
-def test_a_model_that_nothing_can_judge_is_refused():
+def test_a_model_that_nothing_can_check_is_refused():
     with pytest.raises(ValueError, match="give it a step, or checkers"):
         models.Model("idle", ("read",))
 
@@ -118,7 +118,7 @@ def test_every_name_of_the_file_format_is_an_entry_point_of_the_model_that_has_t
 
 
 @pytest.mark.parametrize("name", MODELS)
-def test_a_synonym_is_read_and_judged_like_its_model(name):
+def test_a_synonym_is_read_and_checked_like_its_model(name):
     declared = models.model(name)
     assert MODELS[name] == MODELS[declared.name]
     suite = [checker.info.name for checker in suites.suite_of(Header(model=name))]

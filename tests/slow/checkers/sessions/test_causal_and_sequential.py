@@ -14,7 +14,7 @@ from splitbrain.checkers.sessions.sequential import OrderSearch
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Random
-from tests.support.comparisons.causal_and_sequential import compare_causal, compare_sequential, judge
+from tests.support.comparisons.causal_and_sequential import check, compare_causal, compare_sequential
 from tests.support.oracle import guarantees as oracle
 from tests.support.oracle.registers import random_events, random_shape
 from tests.support.oracle.replicas import Sessions as Replicas
@@ -74,7 +74,7 @@ def test_compare_and_sets_and_repeated_values_match_brute_force(seeds):
         refusals = ("drop", "returned")[seed // 2 % 2]
         generated = random_events(random, random_shape(random, True, refusals), None)
         events = [msgspec.structs.replace(op, index=index) for index, op in enumerate(generated)]
-        verdict = judge(Sequential(), History(Header(splitbrain=1, model="cas-register", fail_cas=refusals), events))
+        verdict = check(Sequential(), History(Header(splitbrain=1, model="cas-register", fail_cas=refusals), events))
         if verdict.answer == "unknown":
             assert "no operation" in verdict.reason or "refused" in verdict.reason
             continue
@@ -105,7 +105,7 @@ def test_a_long_history_of_replicas_that_lag_needs_no_search():
         visible = log[: seen[session]]
         value = next((value for written_key, value in reversed(visible) if written_key == key), None)
         events += [call, msgspec.structs.replace(call, index=index + 1, type="ok", value=value)]
-    verdict = judge(Sequential(), History(Header(splitbrain=1, model="register"), events))
+    verdict = check(Sequential(), History(Header(splitbrain=1, model="register"), events))
     assert verdict.answer == "valid"
     assert "states_searched" not in verdict.counts
 
@@ -114,9 +114,9 @@ def test_a_sequentially_consistent_history_is_causal():
     checked = 0
     for seed in range(500):
         history = History(Header(splitbrain=1, model="register"), Replicas(seed).history(9, 2))
-        sequential = judge(Sequential(), history).answer
-        convergent = judge(CausalConvergent(), history).answer
-        causal = judge(Causal(), history).answer
+        sequential = check(Sequential(), history).answer
+        convergent = check(CausalConvergent(), history).answer
+        causal = check(Causal(), history).answer
         if sequential != "invalid":
             assert sequential == convergent == causal, seed
         if convergent == "valid":

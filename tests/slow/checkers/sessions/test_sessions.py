@@ -85,7 +85,7 @@ def test_a_verdict_names_the_smallest_sets_that_are_broken():
         case.definition = Definition(case.definition.order)  # key by key, a single guarantee is broken nearly always
         if not case.usable or case.holds(ALL_GUARANTEES):
             continue
-        verdict = case.judge(ALL_GUARANTEES)
+        verdict = case.check(ALL_GUARANTEES)
         named = {part.checker: part.answer for part in verdict.parts}
         broken = [subset for subset in SUBSETS if not case.holds(subset)]
         smallest = [subset for subset in broken if len(subset) == len(broken[0])]
@@ -100,7 +100,7 @@ def test_a_verdict_names_the_smallest_sets_that_are_broken():
     assert min(sizes[1], sizes[2]) > 10, sizes
 
 
-def test_per_key_mode_equals_judging_each_key_alone():
+def test_per_key_mode_equals_checking_each_key_alone():
     answers = Counter()
     for seed in range(300):
         case = make_case(seed)
@@ -108,7 +108,7 @@ def test_per_key_mode_equals_judging_each_key_alone():
         if case.usable:
             asked = SUBSETS[-1 - seed % 5]
             holds = case.holds(asked)
-            assert case.judge(asked).answer == ("valid" if holds else "invalid"), (seed, asked)
+            assert case.check(asked).answer == ("valid" if holds else "invalid"), (seed, asked)
             answers[holds] += 1
     assert min(answers.values()) > 20, answers
 
@@ -130,7 +130,7 @@ def test_verdicts_on_longer_histories_are_confirmed(seeds):
     assert counts["pram", "valid", "orders"]
 
 
-def test_the_fast_path_finds_the_same_stale_reads_as_the_exact_judge():
+def test_the_fast_path_finds_the_same_stale_reads_as_the_exact_check():
     counts = Counter()
     for seed in range(400):
         for history in (Case(seed).history, middling(seed)):
@@ -140,7 +140,7 @@ def test_the_fast_path_finds_the_same_stale_reads_as_the_exact_judge():
                 continue
             for asked in ((RYW,), (MR,), (RYW, MR)):
                 rules = Rules.of(asked, definition)
-                stale = exact.judge(trace, rules, lambda: False).stale
+                stale = exact.check(trace, rules, lambda: False).stale
                 assert likely_order.find_stale_reads(trace, rules).tolist() == sorted(stale), (seed, asked)
                 counts[bool(stale)] += 1
     assert min(counts.values()) > 200
@@ -154,7 +154,7 @@ def test_a_corrupted_certificate_is_confirmed_only_if_its_claim_is_true(seeds):
         random = Random(seed)
         if not case.usable:
             continue
-        verdict = case.judge(random.choice(SUBSETS))
+        verdict = case.check(random.choice(SUBSETS))
         count = len(case.history.events)
         for part in flatten_verdicts([verdict]):
             if part.certificate:

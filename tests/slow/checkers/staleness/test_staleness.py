@@ -8,7 +8,7 @@ import numpy as np
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.checkers.staleness.missed import FinishedWrites, ReadsToJudge, count_missed
+from splitbrain.checkers.staleness.missed import FinishedWrites, ReadsToCheck, count_missed
 from splitbrain.checkers.staleness.samples import collect_samples
 from splitbrain.checkers.staleness.zones import KeyOperations, KeyZones
 from splitbrain.history import Header, History
@@ -75,7 +75,7 @@ def test_vectorized_counting_of_missed_writes_matches_a_plain_loop():
         writes = FinishedWrites(
             row=np.arange(n), key=generator.integers(0, 3, n), rank=generator.permutation(n), ended=moments[:n]
         )
-        reads = ReadsToJudge(
+        reads = ReadsToCheck(
             row=np.arange(n),
             key=generator.integers(0, 3, n),
             rank=generator.integers(-1, n, n),

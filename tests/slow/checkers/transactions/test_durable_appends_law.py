@@ -6,7 +6,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.transactions.durability import DurableAppends
 from splitbrain.history import Header, History
-from tests.support.oracle.durable_appends import Cluster, judge_appends
+from tests.support.oracle.durable_appends import Cluster, check_appends
 from tests.support.torture import some_and_many
 
 SEEDS = some_and_many(1_500)
@@ -25,7 +25,7 @@ def test_appends_are_lost_exactly_where_no_serving_node_can_have_them(seeds):
     for seed in seeds:
         events = Cluster(seed, loss=0.3).run()
         verdict = check(events)
-        lost, are_all_shown = judge_appends(events)
+        lost, are_all_shown = check_appends(events)
         assert {(anomaly.ops[0], anomaly.key) for anomaly in verdict.anomalies} == lost, seed
         if lost:
             expected = "invalid"

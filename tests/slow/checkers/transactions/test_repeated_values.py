@@ -13,7 +13,7 @@ from splitbrain.checkers.transactions import Transactions, checker, window, witn
 from splitbrain.checkers.transactions.window import EVERY, WINDOW
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
-from tests.support.comparisons.repeated_values import compare_items, compare_ranges, judge
+from tests.support.comparisons.repeated_values import check, compare_items, compare_ranges
 from tests.support.oracle import repeated_values as oracle
 from tests.support.oracle.made_registers import initial_for, made
 from tests.support.oracle.rechecked import verify
@@ -122,7 +122,7 @@ def test_a_run_is_stopped_only_for_a_violation_of_the_whole_history(seeds, monke
 def test_without_real_time_a_run_is_not_stopped_for_a_read_that_a_later_write_explains(monkeypatch):
     monkeypatch.setattr(window, "EVERY", 1)
     events = sequential((0, ["r", "x", 1]), (0, ["w", "x", 1]))
-    assert judge(events, "serializable") == "valid"
+    assert check(events, "serializable") == "valid"
     assert not any(
         map(Transactions().watch(Header(splitbrain=1, model="transactions", level="serializable")).event, events)
     )
@@ -182,7 +182,7 @@ def test_a_phantom_is_named_with_the_transactions_that_show_it(sentence):
 def test_repeatable_read_allows_a_phantom(sentence):
     _, events = PHANTOMS[sentence]
     history = History(Header(splitbrain=1, model="transactions"), events)
-    assert judge(history.events, "repeatable-read") == "valid"
+    assert check(history.events, "repeatable-read") == "valid"
     verdict = Transactions().check(history, Budget(60))
     assert verify(history, msgspec.structs.replace(verdict, certificate={"level": "repeatable-read"}))
 
@@ -226,7 +226,7 @@ def test_ranges_beside_lists_are_left_undecided():
     events = overlapping([["append", "b", 1]], [["rr", ["a", "d"], {}]])
     verdict = Transactions().check(History(Header(splitbrain=1, model="transactions"), events), Budget(60))
     assert verdict.answer == "unknown"
-    assert verdict.reason == "ranges are judged only where no key holds a list."
+    assert verdict.reason == "ranges are checked only where no key holds a list."
 
 
 def test_a_run_is_stopped_at_the_first_violation_in_bounded_memory():

@@ -4,8 +4,8 @@
     SPLITBRAIN_HISTORIES=200000 make torture ARGS="-k 'in_bulk and scans'"
 
 On a tiny history the checker spends its time on the fixed cost of NumPy calls. So the valid histories
-are concatenated, each on keys of its own, and judged together: the whole is valid exactly if every piece is. Invalid
-histories are judged one by one, without making the witness small.
+are concatenated, each on keys of its own, and checked together: the whole is valid exactly if every piece is. Invalid
+histories are checked one by one, without making the witness small.
 """
 
 from collections import Counter, defaultdict
@@ -55,7 +55,7 @@ def add_prefix(prefix, f, key, value):
     return [f, prefix + key, value]
 
 
-def judge(events, level, initial):
+def check(events, level, initial):
     return (
         Transactions(level)
         .check(History(Header(splitbrain=1, model="transactions", initial=initial), events), Budget(600))
@@ -87,11 +87,11 @@ def test_answers_equal_those_of_brute_force(seeds, scans, monkeypatch):
     answers = Counter()
     batches = defaultdict(dict)
 
-    def judge_batch(kind):
+    def check_batch(kind):
         batch = batches.pop(kind)
         level, _, _ = kind
         initial = concatenate_initial([*map(initial_for, batch)])
-        assert judge(concatenate(batch.values()), level, initial) == "valid", (list(batch), level)
+        assert check(concatenate(batch.values()), level, initial) == "valid", (list(batch), level)
 
     # Without scans, repeatable read is serializability.
     levels = [level for level in oracle.LEVELS if scans or not level.endswith("repeatable-read")]
@@ -103,15 +103,15 @@ def test_answers_equal_those_of_brute_force(seeds, scans, monkeypatch):
         expected = "valid" if is_strict or oracle.holds(events, level, initial) else "invalid"
         answers[expected] += 1
         if expected == "invalid" or has_step(events, "rp"):  # a predicate would see the keys of other pieces
-            assert judge(events, level, initial) == expected, (seed, level)
+            assert check(events, level, initial) == expected, (seed, level)
             continue
-        # Strictly serializable histories are much cheaper to judge, so they get batches of their own.
+        # Strictly serializable histories are much cheaper to check, so they get batches of their own.
         kind = level, type(initial), is_strict
         batches[kind][seed] = events
         batch_size = 200 if is_strict else 20
         if len(batches[kind]) == batch_size:
-            judge_batch(kind)
+            check_batch(kind)
     for kind in list(batches):
-        judge_batch(kind)
+        check_batch(kind)
     seeds.note(answers["invalid"])
     assert min(answers["valid"], answers["invalid"]) > len(seeds) / 10, answers

@@ -116,7 +116,7 @@ def simulate(seed, length, indeterminate):
     return events
 
 
-def judge(events, level="", initial=None):
+def check(events, level="", initial=None):
     history = History(replace(HEADER, initial=initial), events)
     verdict = Transactions(level).check(history, Budget(60))
     assert verify(history, verdict) == []
@@ -129,25 +129,25 @@ def test_a_case_breaks_exactly_its_levels(name):
     for level in LEVELS:
         is_broken = any(level.implies(BY_NAME[other]) for other in weakest.split())
         expected = "invalid" if is_broken else "valid"
-        assert judge(parse(text), level.name).answer == expected, level
+        assert check(parse(text), level.name).answer == expected, level
 
 
 @pytest.mark.parametrize("seed", [267, 336, 589])
 def test_the_order_respects_paths_between_two_indeterminate_transactions(seed):
-    assert judge(simulate(seed, 25, 0.4)).answer == "valid"
+    assert check(simulate(seed, 25, 0.4)).answer == "valid"
 
 
 def test_a_witness_keeps_a_write_conflict_on_a_key_that_nobody_reads():
     events = parse("0 ok wa1; 0 ok wa1; 0 ok ra1; 1 ok rx wy1 wz1 | 2 ok ry wx1 wz1")
-    (anomaly,) = judge(events, "snapshot-isolation").anomalies
+    (anomaly,) = check(events, "snapshot-isolation").anomalies
     assert anomaly.ops == (6, 7)
     assert anomaly.sentence.count("wrote z = 1") == 2
 
 
 def test_unique_values_are_decided_where_there_are_too_many_pairs_of_versions():
     writes = "".join(f"0 ok wx{value};" for value in range(1, 2_100))
-    assert judge(parse(writes + "1 ok rx2099")).answer == "valid"
-    (anomaly,) = judge(parse(writes + "1 ok rx2098")).anomalies
+    assert check(parse(writes + "1 ok rx2099")).answer == "valid"
+    (anomaly,) = check(parse(writes + "1 ok rx2098")).anomalies
     assert anomaly.sentence.startswith("T3 read x = 2098. Only T1 wrote 2098, and T2 overwrote it with 2099")
 
 
@@ -155,13 +155,13 @@ def test_unique_values_are_decided_where_there_are_too_many_pairs_of_versions():
 def test_an_indeterminate_transaction_does_not_see_later_ones_of_its_session(level):
     write_skew = "2 ok ra wb1 | 3 ok rb wa1"  # so that no serial order answers the question
     events = parse(f"1 ok rz; 1 ok rz; 1 ok wx1; 1 ok rx; 0 info wx; 0 ok wy1 | 1 ok ry; {write_skew}")
-    assert judge(events, level).answer == "valid"
+    assert check(events, level).answer == "valid"
 
 
 def test_read_atomic_follows_the_session_through_a_transaction_that_was_also_read():
     session = "0 ok wz1; 0 ok wz1; 0 ok wx2; 0 ok wy1; 0 ok ry1 rx1"
     events = parse(f"1 ok wx1; 2 ok wx1; {session}; 3 ok ra wb1 | 4 ok rb wa1")
-    assert judge(events, "strong-session-read-atomic").answer == "valid"
+    assert check(events, "strong-session-read-atomic").answer == "valid"
 
 
 REPEATS = "9 ok wq1; 9 ok wq1; 9 ok rq1;"
@@ -182,27 +182,27 @@ REPEATS = "9 ok wq1; 9 ok wq1; 9 ok rq1;"
     ],
 )
 def test_a_repeated_value_elsewhere_does_not_rename_an_anomaly(text, level, name):
-    assert judge(parse(text), level).anomalies[0].name == name
-    assert judge(parse(REPEATS + text), level).anomalies[0].name == name
+    assert check(parse(text), level).anomalies[0].name == name
+    assert check(parse(REPEATS + text), level).anomalies[0].name == name
 
 
 def test_a_witness_lists_reads_in_the_order_in_which_they_ran():
-    (anomaly,) = judge(parse(REPEATS + "0 ok wx1 wy1 | 1 ok ry1 rx"), "monotonic-atomic-view").anomalies
+    (anomaly,) = check(parse(REPEATS + "0 ok wx1 wy1 | 1 ok ry1 rx"), "monotonic-atomic-view").anomalies
     assert "T2 read y = 1 and read x = null." in anomaly.sentence
 
 
-def test_a_repeated_value_beside_a_list_says_why_it_is_not_judged():
-    verdict = judge(one_after_another(["append", "y", 1], ["w", "x", 1], ["w", "x", 1], ["r", "x", 1]))
+def test_a_repeated_value_beside_a_list_says_why_it_is_not_checked():
+    verdict = check(one_after_another(["append", "y", 1], ["w", "x", 1], ["w", "x", 1], ["r", "x", 1]))
     assert verdict.reason.endswith("values may repeat only in a history without lists.")
 
 
 def test_write_skew_is_named():
-    anomaly = judge(parse("0 ok wx1 wy1; 0 ok wx1 wy1; 1 ok rx1 wy2 | 2 ok ry1 wx2")).anomalies[0]
+    anomaly = check(parse("0 ok wx1 wy1; 0 ok wx1 wy1; 1 ok rx1 wy2 | 2 ok ry1 wx2")).anomalies[0]
     assert "This is write skew" in anomaly.sentence
 
 
 def test_a_stale_read_with_many_writers_names_only_the_one_that_overwrote_them():
-    (anomaly,) = judge(parse("0 ok wx1; 0 ok wx1; 0 ok wx1; 0 ok wx2; 1 ok rx1")).anomalies
+    (anomaly,) = check(parse("0 ok wx1; 0 ok wx1; 0 ok wx1; 0 ok wx2; 1 ok rx1")).anomalies
     assert anomaly.sentence.startswith("T2 read x = 1. Every write of 1 ended before T1 or began after this read")
 
 
@@ -210,7 +210,7 @@ def test_a_stale_read_with_many_writers_names_only_the_one_that_overwrote_them()
     ("f", "query", "description"), [("rp", [">", 5], "with a value > 5"), ("rr", ["a", "b"], "from a to b")]
 )
 def test_a_row_that_a_scan_did_not_ask_for_breaks_every_level(f, query, description):
-    verdict = judge(one_after_another(["w", "x", 1], [f, query, {"x": 1}]))
+    verdict = check(one_after_another(["w", "x", 1], [f, query, {"x": 1}]))
     (anomaly,) = verdict.anomalies
     assert anomaly.name == "stray-row"
     assert anomaly.guarantee == "read-uncommitted"
@@ -230,23 +230,23 @@ def test_a_row_that_a_scan_did_not_ask_for_breaks_every_level(f, query, descript
     ],
 )
 def test_each_key_starts_with_its_own_value(initial, steps, wrong):
-    assert judge(one_after_another(*steps), initial=initial).answer == "valid"
+    assert check(one_after_another(*steps), initial=initial).answer == "valid"
     f, key, _ = steps[-1]
-    assert judge(one_after_another(*steps[:-1], [f, key, wrong]), initial=initial).answer == "invalid"
+    assert check(one_after_another(*steps[:-1], [f, key, wrong]), initial=initial).answer == "invalid"
 
 
 @pytest.mark.parametrize("values", [(1, 2), (1, 1, 2)])
 def test_a_key_may_look_like_the_companion_of_a_predicate(values):
     key = {"key": "x", "is": []}
     writes = [["w", key, value] for value in values]
-    verdict = judge(one_after_another(*writes, ["r", key, 1]))
+    verdict = check(one_after_another(*writes, ["r", key, 1]))
     assert verdict.anomalies[0].key == key
 
 
 def test_the_smaller_of_two_violations_is_the_witness():
     skew = "0 ok rx wy1 | 1 ok ry wx1"
     ring = "2 ok ra wb1 | 3 ok rb wc1 | 4 ok rc wa1"
-    (anomaly,) = judge(parse(f"{skew}; {ring}; 0 ok wz1; 0 ok wz1; 0 ok rz1")).anomalies
+    (anomaly,) = check(parse(f"{skew}; {ring}; 0 ok wz1; 0 ok wz1; 0 ok rz1")).anomalies
     assert anomaly.ops == (0, 1)
 
 
@@ -254,7 +254,7 @@ def test_a_large_witness_is_confirmed_without_trying_all_orders():
     """Each of 26 overlapping transactions misses the write of the next one."""
     keys = "abcdefghijklmnopqrstuvwxyz"
     ring = "|".join(f"{number} ok r{keys[number - 1]} w{key}1" for number, key in enumerate(keys))
-    (anomaly,) = judge(parse(f"{ring}; 0 ok wA1; 0 ok wA1; 0 ok rA1"), "serializable").anomalies
+    (anomaly,) = check(parse(f"{ring}; 0 ok wA1; 0 ok wA1; 0 ok rA1"), "serializable").anomalies
     assert anomaly.rule == "txn-witness"
     assert len(anomaly.ops) == 26
 
@@ -262,7 +262,7 @@ def test_a_large_witness_is_confirmed_without_trying_all_orders():
 def test_the_counterexample_numbers_transactions_as_the_checker_does():
     keys = "abcdefg"  # more transactions than a counterexample shows
     events = parse("|".join(f"{number} ok r{keys[number - 1]} w{key}1" for number, key in enumerate(keys)))
-    (anomaly,) = judge(events).anomalies
+    (anomaly,) = check(events).anomalies
     names = name_transactions(choose_example(History(HEADER, events), find_kind(anomaly.name), [anomaly]))
     assert 1 < len(names) < len(keys)
     assert all(f"{name}: event {index} " in anomaly.sentence for index, name in names.items())
@@ -278,7 +278,7 @@ def test_the_counterexample_numbers_transactions_as_the_checker_does():
     ],
 )
 def test_a_null_row_means_the_same_as_no_row(f, query, answer):
-    assert judge(one_after_another(["w", "x", 1], [f, query, {"x": None}])).answer == answer
+    assert check(one_after_another(["w", "x", 1], [f, query, {"x": None}])).answer == answer
 
 
 @pytest.mark.parametrize(
@@ -293,29 +293,29 @@ def test_a_null_row_means_the_same_as_no_row(f, query, answer):
     ],
 )
 def test_scans_find_number_keys_by_their_names_and_compare_them_as_numbers(scan, answer):
-    assert judge(one_after_another(["w", 9, 5], ["w", 10, 6], ["w", "a", 7], scan)).answer == answer
+    assert check(one_after_another(["w", 9, 5], ["w", 10, 6], ["w", "a", 7], scan)).answer == answer
 
 
 @pytest.mark.parametrize(("key", "reason"), [("1", 'the key 1 from the key "1"'), (1.5, "and 1.5 is not")])
-def test_a_scan_is_not_judged_if_its_result_cannot_name_a_key(key, reason):
-    verdict = judge(one_after_another(["w", 1, 5], ["w", key, 5], ["rp", [">", 3], {}]))
+def test_a_scan_is_not_checked_if_its_result_cannot_name_a_key(key, reason):
+    verdict = check(one_after_another(["w", 1, 5], ["w", key, 5], ["rp", [">", 3], {}]))
     assert verdict.answer == "unknown"
     assert reason in verdict.reason
 
 
 @pytest.mark.parametrize("obstacle", [["w", 1.5, 5], ["append", "y", 1]])
-def test_a_scan_that_cannot_be_judged_does_not_hide_a_garbage_read(obstacle):
-    (anomaly,) = judge(one_after_another(["w", "x", 1], obstacle, ["rr", ["a", "b"], {}], ["r", "x", 7])).anomalies
+def test_a_scan_that_cannot_be_checked_does_not_hide_a_garbage_read(obstacle):
+    (anomaly,) = check(one_after_another(["w", "x", 1], obstacle, ["rr", ["a", "b"], {}], ["r", "x", 7])).anomalies
     assert anomaly.name == "garbage-read"
 
 
 def test_a_read_before_all_its_writers_says_so():
-    (anomaly,) = judge(parse("0 ok rx1; 1 ok wx1; 2 ok wx1")).anomalies
+    (anomaly,) = check(parse("0 ok rx1; 1 ok wx1; 2 ok wx1")).anomalies
     assert anomaly.sentence.startswith("T1 read x = 1. Every transaction that left it like that began after T1 had")
 
 
 def test_an_intermediate_read_is_not_called_a_cycle():
-    verdict = with_facts(judge(parse("0 ok wx1 wx2; 1 ok rx1")), Transactions.info)
+    verdict = with_facts(check(parse("0 ok wx1 wx2; 1 ok rx1")), Transactions.info)
     assert "intermediate value" in find_kind(verdict.anomalies[0].name, verdicts=[verdict]).one
 
 
@@ -366,7 +366,7 @@ def test_the_search_hands_over_to_clingo_after_counted_work_even_if_the_clock_st
 
 def test_the_search_looks_at_the_clock_after_each_read_that_it_constrains():
     facts = Facts(tabulate_history(History(HEADER, simulate(1, 60, 0))))
-    outcome = registers.RegisterJudge(facts, False, Budget(0, lambda: 0)).judge(BY_NAME["serializable"])
+    outcome = registers.RegisterCheck(facts, False, Budget(0, lambda: 0)).check(BY_NAME["serializable"])
     assert " about 1 read" in outcome.why_not
 
 
@@ -411,7 +411,7 @@ def test_the_window_finds_a_stale_read_of_a_key_that_outlives_the_window(watch, 
     events = parse("0 ok wx1; 0 ok rx1;" * 24 + "0 ok wx2; 1 ok rx")
     events[-2:] = [replace(op, value=[read]) for op in events[-2:]]
     (early,) = watch(events)
-    (late,) = judge(events).anomalies
+    (late,) = check(events).anomalies
     assert early.name == late.name
     assert early.guarantee == late.guarantee
     assert early.culprit == 98

@@ -13,10 +13,10 @@ from tests.support.comparisons.transactions import (
     LEVELS,
     UNCOMMITTED,
     by_answer,
+    check,
     compare,
     compare_implications,
     compare_levels,
-    judge,
 )
 from tests.support.oracle import transactions as oracle
 from tests.support.oracle.made_transactions import made
@@ -66,7 +66,7 @@ def test_read_uncommitted_allows_aborted_reads_but_no_write_cycles(seeds):
         events, lists = with_aborts(seed)
         level = UNCOMMITTED[seed % len(UNCOMMITTED)]
         kept = oracle.holds(events, level, lists)
-        verdict = judge(events, level)
+        verdict = check(events, level)
         assert verdict.answer == ("valid" if kept else "invalid"), (seed, verdict)
         answers[kept] += 1
     seeds.note(answers[False])
@@ -99,7 +99,7 @@ def with_repeated_value(seed):
 
 
 @some_and_many(500, least=500)
-def test_values_written_twice_are_judged_if_no_read_is_ambiguous(seeds):
+def test_values_written_twice_are_checked_if_no_read_is_ambiguous(seeds):
     answers = by_answer(compare(seeds, with_repeated_value))
     assert min(answers["valid"], answers["invalid"]) > answers["unknown"] / 10 > 0, answers
 
@@ -167,7 +167,7 @@ def test_the_initial_state_may_be_any_value(seeds):
         state = initial
         if isinstance(initial, dict) or seed % 3 == 0:  # a dict in the header gives each key its own value
             state = dict.fromkeys("xyz", initial)
-        assert judge(rewritten, level, state).answer == expected, (seed, level, initial)
+        assert check(rewritten, level, state).answer == expected, (seed, level, initial)
         answers[expected, type(initial).__name__] += 1
     seeds.note(sum(answers["invalid", kind] for _, kind in answers))
     assert {kind for _, kind in answers} == {"int", "str", "float", "list", "dict"}, answers

@@ -27,7 +27,7 @@ DIFFERENT = {
     "elle-test-rw-register-034.jsonl": "G1c",
     "elle-test-rw-register-038.jsonl": "garbage-read",
 }
-"""Files that we judge otherwise, and what we see there."""
+"""Files that we check otherwise, and what we see there."""
 AWDIT_LEVELS = {"read-committed": "monotonic-read-committed", "read-atomic": "strong-session-read-atomic"}
 """AWDIT means the levels of Biswas and Enea, which keep the order of sessions."""
 LATE_FAILED_WRITE = "elle-test-rw-register-029.jsonl"

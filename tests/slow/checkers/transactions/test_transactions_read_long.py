@@ -13,7 +13,7 @@ from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.reader import read_history
 from tests.support.oracle.made_transactions import made
 from tests.support.oracle.rechecked import verify
-from tests.support.oracle.transactions import JUDGES
+from tests.support.oracle.transactions import CHECKS
 from tests.support.torture import some_and_many
 
 
@@ -38,7 +38,7 @@ def write_history(path, random, events):
     path.write_bytes(content)
 
 
-LEVELS = tuple(JUDGES)
+LEVELS = tuple(CHECKS)
 
 
 @some_and_many(200)

@@ -134,7 +134,7 @@ def test_a_killed_job_names_the_runs_that_it_planned_until_it_is_run_again(made,
     assert summarize(capsys, "jobs/1", "jobs/2")[0] == 0
 
 
-def test_a_night_without_a_judged_run_gets_a_page_of_its_own(capsys):
+def test_a_night_without_a_checked_run_gets_a_page_of_its_own(capsys):
     Path("jobs/1/s/20261201T010500-000000").mkdir(parents=True)
     code, printed = summarize(capsys, "jobs/1")
     assert code == 2

@@ -15,7 +15,7 @@ from splitbrain.archive import index
 from splitbrain.harness.cli import main
 
 
-def test_a_run_is_in_the_index_of_its_store_and_stays_there_once_when_it_is_judged_again(
+def test_a_run_is_in_the_index_of_its_store_and_stays_there_once_when_it_is_checked_again(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     options = ["--time-limit", "1", "--quiet-period", "0.2", "--nemesis", "none", "--seed", "3", "--bug", "no-fencing"]

@@ -8,9 +8,9 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.harness.analysis import equal_times
+from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.cli import main
-from splitbrain.harness.judging import equal_times
-from splitbrain.harness.judging.judge import judge
 from splitbrain.history import reader
 
 
@@ -82,15 +82,15 @@ def test_the_order_in_which_logs_were_joined_does_not_matter(name, is_long, tmp_
         assert main(["check", str(path), "--json"]) == expected_code
 
 
-def judge_logs(path, model, logs):
+def check_logs(path, model, logs):
     write_events(path, chain(*logs))
     budget = Budget(600)
 
-    def judge_order(history):
-        return judge(history, [Linearizability(model)], budget)
+    def check_order(history):
+        return analyze(history, [Linearizability(model)], budget)
 
     history = reader.read_history(path, {"model": model})
-    _, result = equal_times.judge_with_ties(history, judge_order, budget)
+    _, result = equal_times.check_with_ties(history, check_order, budget)
     assert bool(result.findings) == (result.outcome == "violation")
     return result.outcome
 
@@ -159,13 +159,13 @@ def test_the_verdict_agrees_with_brute_force_over_all_orders(model, change, trie
     seen = set()
     for seed in range(16):
         logs = draw_logs(random.Random(seed), change)
-        outcome = judge_logs(path, model, logs)
+        outcome = check_logs(path, model, logs)
         expected = "valid" if is_possible(logs, 0) else "violation"
         allowed = {expected, "untested"}
         if not tries_every_order:
             allowed.add("inconclusive")
         assert outcome in allowed, seed
-        assert judge_logs(path, model, rename(logs)) == outcome, seed
+        assert check_logs(path, model, rename(logs)) == outcome, seed
         seen.add(outcome)
     assert seen >= {"valid", "violation"}
 
@@ -179,13 +179,13 @@ def test_a_read_may_see_an_add_that_begins_when_it_ends(orders_max, has_invocati
         for events in logs:
             events[:] = [event for event in events if event["type"] == "ok"]
     for joined in (logs, rename(logs)):
-        assert judge_logs(tmp_path / "history.jsonl", "counter", joined) == "valid"
+        assert check_logs(tmp_path / "history.jsonl", "counter", joined) == "valid"
 
 
 def test_a_violation_that_needs_the_order_within_a_tie_is_inconclusive_among_many_orders(tmp_path, monkeypatch):
     monkeypatch.setattr(equal_times, "ORDERS_MAX", 0)
     logs, _ = CASES["own write, beside another tie"]
-    assert judge_logs(tmp_path / "history.jsonl", "register", logs) == "inconclusive"
+    assert check_logs(tmp_path / "history.jsonl", "register", logs) == "inconclusive"
 
 
 @pytest.mark.parametrize("ending", ["jsonl", "edn"])

@@ -9,9 +9,9 @@ import msgspec
 import pytest
 
 from splitbrain.base.errors import HistoryError
+from splitbrain.harness.analysis.options import CheckOptions
+from splitbrain.harness.analysis.whole_history import check_file
 from splitbrain.harness.cli import main
-from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.judging.whole_history import judge_file
 from splitbrain.history import blocks, reader
 from splitbrain.history.writer import format_edn
 from splitbrain.randomness.streams import Random
@@ -28,7 +28,7 @@ def as_edn(records):
 
 @pytest.fixture
 def check(tmp_path, capsys):
-    """Judge records, or a text. Returns the exit code, and the output with single blanks."""
+    """Check records, or a text. Returns the exit code, and the output with single blanks."""
 
     def run(content, *options):
         path = tmp_path / "file"
@@ -137,7 +137,7 @@ def follow_advice(path):
     for advice_count in range(4):
         options = CheckOptions(path, model="register", initial="0", names=names)
         try:
-            _, result = judge_file(options, options.new_budget(str))
+            _, result = check_file(options, options.new_budget(str))
         except HistoryError as error:
             advice = re.search(r"add --names (\S+)", str(error))
             assert advice, error

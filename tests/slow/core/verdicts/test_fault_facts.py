@@ -1,4 +1,4 @@
-"""A fault is judged and shown by its facts, which a run keeps, and never by its name."""
+"""A fault is checked and shown by its facts, which a run keeps, and never by its name."""
 
 import json
 from dataclasses import replace
@@ -38,7 +38,7 @@ def test_a_simulated_run_does_not_depend_on_the_name_of_its_fault(name, tmp_path
     compare_runs(name, tmp_path, monkeypatch)
 
 
-def test_the_fault_of_the_guide_is_judged_and_shown_also_without_its_file(tmp_path, monkeypatch, capsys):
+def test_the_fault_of_the_guide_is_checked_and_shown_also_without_its_file(tmp_path, monkeypatch, capsys):
     guide = (ROOT / "docs" / "how-to" / "writing-a-fault.md").read_text()
     for block in guide.split("```python\n")[1:]:
         assert block.partition("```")[0] in EXAMPLE.read_text()

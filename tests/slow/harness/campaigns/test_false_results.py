@@ -186,7 +186,7 @@ def test_a_night_with_other_seeds_replaces_a_killed_one_only_in_its_store():
     assert [gap.clause for gap in gaps] == ["job one is unfinished"]
 
 
-def test_a_campaign_of_an_earlier_summary_is_not_judged_again():
+def test_a_campaign_of_an_earlier_summary_is_not_checked_again():
     assert run_command(f"run {SHORT} --runs 2 --seed 1 --shard 1/2 --store jobs") == 0
     assert run_command("runs summary jobs") == 2
     for number in (1, 2):

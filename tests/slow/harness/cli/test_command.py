@@ -44,7 +44,7 @@ print(sorted(set({HEAVY!r}) & set(sys.modules)), file=sys.stderr)
     assert done.stderr.strip() == "[]"
 
 
-def test_judging_a_register_loads_no_other_checker() -> None:
+def test_checking_a_register_loads_no_other_checker() -> None:
     """For small histories, imports take longer than the check."""
     history = ROOT / "examples" / "histories" / "stale-read.jsonl"
     code = f"""

@@ -9,7 +9,7 @@ from splitbrain.harness.cli import main
 
 
 def test_a_checker_that_needs_too_much_memory_is_ended_and_says_how_much_was_decided(tmp_path, capsys, monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.judging.options.MEMORY_PER_BYTE", 0.1)  # the file seems to fit
+    monkeypatch.setattr("splitbrain.harness.analysis.options.MEMORY_PER_BYTE", 0.1)  # the file seems to fit
     lines = ['{"splitbrain":1,"model":"register"}']
     for value in range(20_000):
         lines += [f'{{"process":0,"type":"{kind}","f":"write","value":{value}}}' for kind in ("invoke", "ok")]

@@ -1,4 +1,4 @@
-"""What a re-check of certificates may change, and that reading, judging and re-checking end in time.
+"""What a re-check of certificates may change, and that reading, checking and re-checking end in time.
 
 These tests start a process, open a socket or take long; the others are in tests/fast.
 """

@@ -173,7 +173,7 @@ def test_a_right_program_is_valid_and_its_history_has_nothing_of_the_check(run, 
     [("lags", []), ("drops-most", []), ("drops-all", ["--check-client", "false"])],
     ids=["lags", "drops-most", "unchecked"],
 )
-def test_a_broken_server_is_judged_and_its_client_is_not_blamed(run, server: str, more: list[str]) -> None:
+def test_a_broken_server_is_checked_and_its_client_is_not_blamed(run, server: str, more: list[str]) -> None:
     code, output = run("right", server, *more)
     assert code == 1, output
 

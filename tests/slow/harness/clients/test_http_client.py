@@ -1,4 +1,4 @@
-"""The HTTP client says `fail` only where nothing can have happened, and tries a plan's requests before it judges."""
+"""The HTTP client says `fail` only where nothing can have happened, and tries a plan's requests before it checks."""
 
 from __future__ import annotations
 
@@ -214,7 +214,7 @@ def test_a_mistake_in_the_plan_accuses_nobody(
 @pytest.mark.parametrize(
     ("requests", "repeats_after", "code"), [(REGISTER, 1_000_000, 0), (COUNTER, 1_000_000, 0), (COUNTER, 12, 1)]
 )
-def test_a_run_judges_the_service(
+def test_a_run_checks_the_service(
     store: Store, tmp_path: Path, requests: dict[str, str], repeats_after: int, code: int
 ) -> None:
     store.repeats_after = repeats_after

@@ -1,4 +1,4 @@
-"""Every built-in fault is run, judged and shown in the same way under a second name."""
+"""Every built-in fault is run, checked and shown in the same way under a second name."""
 
 import pytest
 

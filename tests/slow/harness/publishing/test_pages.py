@@ -1,4 +1,4 @@
-"""The HTML report of a history file, even if no checker can judge it."""
+"""The HTML report of a history file, even if no checker can check it."""
 
 import sys
 from pathlib import Path

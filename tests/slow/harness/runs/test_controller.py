@@ -10,8 +10,8 @@ import pytest
 from splitbrain.archive.store import create_run
 from splitbrain.base.errors import InfrastructureError, SetupError
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.judging.judge import judge
-from splitbrain.harness.judging.run_facts import RunFacts
+from splitbrain.harness.analysis.analyze import analyze
+from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.monitors import early_stop
 from splitbrain.harness.runs.observer import Observer
@@ -332,7 +332,7 @@ def test_a_cluster_that_answers_nothing_after_the_last_fault_was_not_tested(make
     controller.execute()
     plan = controller.test.plan
     history = read_history(controller.directory.history_path)
-    result = judge(history, [], Budget(10), RunFacts(plan, read_servers(history.events)))
+    result = analyze(history, [], Budget(10), RunFacts(plan, read_servers(history.events)))
     assert result.outcome == "untested"
     assert "final reads succeeded" in result.reason
 
@@ -356,7 +356,7 @@ def test_a_system_that_has_not_recovered_is_still_read_and_the_result_notes_it(m
     assert any(op.f == "read" and op.type == "ok" for op in history.events[index:])
     assert controller.observers[0].phases == PHASES
     plan = controller.test.plan
-    result = judge(history, WORKLOAD.checkers(plan), Budget(10), RunFacts(plan, read_servers(history.events)))
+    result = analyze(history, WORKLOAD.checkers(plan), Budget(10), RunFacts(plan, read_servers(history.events)))
     assert result.outcome == "valid"
     assert "had not recovered when the final reads began" in result.truncated
     assert "n3 was still behind n1" in result.truncated

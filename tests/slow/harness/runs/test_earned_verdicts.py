@@ -48,7 +48,7 @@ def test_a_cluster_that_is_dead_all_the_time_is_not_valid(run):
 
 
 @pytest.mark.parametrize("words", [[], ["--check", "linearizability"], ["--model", "cas-register"]])
-def test_a_run_that_is_untested_stays_so_however_it_is_judged_again(run, tmp_path, capsys, words):
+def test_a_run_that_is_untested_stays_so_however_it_is_checked_again(run, tmp_path, capsys, words):
     run(*DEAD, "--seed", "1")
     assert main(["check", str(tmp_path / "latest"), *words]) == 2
     assert capsys.readouterr().out.startswith("UNTESTED")
@@ -103,7 +103,7 @@ def test_an_interrupted_run_exits_130_unless_it_shows_a_violation(run, monkeypat
     assert result["exit_code"] == code
     assert result["interrupted"]
     assert result["truncated"].startswith("The run was interrupted after ")
-    assert main(["check", result["run"], "--json"]) == code, "judged again, it is the same"
+    assert main(["check", result["run"], "--json"]) == code, "checked again, it is the same"
 
 
 def test_a_run_that_is_interrupted_before_it_recorded_anything_exits_130(tmp_path, monkeypatch, capsys):

@@ -65,12 +65,12 @@ def test_removing_one_fault_leaves_the_others_unchanged():
 def test_a_kill_at_a_sync_falls_between_an_append_and_its_sync():
     plan = short_plan("power cuts", 1)
     fault = PlannedFault(kind="power", after=Trigger("sync", "leader", count=3), target="there", duration_s=0.2)
-    judged = run_plan(msgspec.structs.replace(plan, faults=(fault,), nemesis=("power",)))
-    (window,) = judged.result.faults
+    checked = run_plan(msgspec.structs.replace(plan, faults=(fault,), nemesis=("power",)))
+    (window,) = checked.result.faults
     lost = int(window.evidence[0].rpartition(":")[2])
     assert window.proven
     assert lost > 0
-    power_lines = [line for lines in judged.logs.values() for line in lines if line.endswith("power lost")]
+    power_lines = [line for lines in checked.logs.values() for line in lines if line.endswith("power lost")]
     assert len(power_lines) == 1
 
 
@@ -82,11 +82,11 @@ def test_a_fault_after_an_election_hits_the_new_leader():
     plan = msgspec.structs.replace(
         short_plan("cuts and kills", 1), faults=(kill, cut), nemesis=("kill", "partition"), combine=True
     )
-    judged = run_plan(plan)
-    by_kind = {fault.kind: fault for fault in judged.result.faults}
+    checked = run_plan(plan)
+    by_kind = {fault.kind: fault for fault in checked.result.faults}
     elected = by_kind["partition"].nodes[0]
     assert elected != by_kind["kill"].nodes[0]
-    assert any("leader of generation" in line for line in judged.logs[elected])
+    assert any("leader of generation" in line for line in checked.logs[elected])
 
 
 def logs_before(logs, time_s):
@@ -106,23 +106,23 @@ def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
     plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
     reference_logs = run_plan(with_faults(plan, (fault_at("kill", "sent", 10**9),))).logs
     for fault in (fault_at(kind, event, 2) for kind in ("kill", "power") for event in ("sync", "send", "sent")):
-        judged = run_plan(with_faults(plan, (fault,)))
-        (window,) = judged.result.faults
+        checked = run_plan(with_faults(plan, (fault,)))
+        (window,) = checked.result.faults
         assert window.proven, fault
         assert window.kind == fault.kind, fault
-        struck_s = (judged.started_ns + window.start_ns) / 1e9
-        assert logs_before(judged.logs, struck_s) == logs_before(reference_logs, struck_s)
+        struck_s = (checked.started_ns + window.start_ns) / 1e9
+        assert logs_before(checked.logs, struck_s) == logs_before(reference_logs, struck_s)
 
 
 def test_a_fault_that_outlasts_the_main_phase_is_recorded_and_healed():
     plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
     last = fault_at("kill", "sent", 20)
-    judged = run_plan(with_faults(plan, (last,)))
-    (window,) = judged.result.faults
+    checked = run_plan(with_faults(plan, (last,)))
+    (window,) = checked.result.faults
     assert window.proven
-    assert all("now running" in lines[-1] for lines in judged.logs.values())
-    again = run_plan(judged.exact)
-    assert list_events(again.history) == list_events(judged.history)
+    assert all("now running" in lines[-1] for lines in checked.logs.values())
+    again = run_plan(checked.exact)
+    assert list_events(again.history) == list_events(checked.history)
 
 
 def with_draws(plan, draws, memory=""):

@@ -7,12 +7,12 @@ import pytest
 
 from splitbrain.base.errors import PlanError
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.harness.analysis.analyze import analyze
+from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.cli.plan_arguments import parse
 from splitbrain.harness.health.log_pattern import LogPattern
-from splitbrain.harness.judging.judge import judge
-from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.read_back import read_and_judge
+from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history import History
@@ -64,13 +64,13 @@ class SlowSystem(LeaderFollower):
         (2, Lifecycle(), {"recovery_limit": 120}, "valid", ""),
     ],
 )
-def test_a_slow_server_is_judged_by_its_limit(tmp_path, slow_start, lifecycle, options, outcome, words):
+def test_a_slow_server_is_checked_by_its_limit(tmp_path, slow_start, lifecycle, options, outcome, words):
     test = resolve({**SHORT, "faults": [KILL], "options": options}, system=SlowSystem(lifecycle, slow_start))
     finished = execute(test, tmp_path)
     sentences = [finished.result.reason, *(anomaly.sentence for anomaly in finished.anomalies())]
     assert finished.result.outcome == outcome
     assert words in " ".join(sentences)
-    assert read_and_judge(test, tmp_path)[1].outcome == outcome
+    assert read_and_check(test, tmp_path)[1].outcome == outcome
 
 
 @pytest.mark.parametrize(
@@ -92,7 +92,7 @@ def test_a_kill_at_a_limit_that_nobody_set_is_not_held_against_the_server(tmp_pa
     finished = execute(resolve(buggy), tmp_path)
     assert finished.result.outcome == "violation"
     servers = make_servers(overruns=(Overrun.of_stop(lifecycle.stop, "n1", at_s=0),), events=0)
-    result = judge(finished.history, finished.test.checkers, Budget(60), RunFacts(finished.test.plan, servers))
+    result = analyze(finished.history, finished.test.checkers, Budget(60), RunFacts(finished.test.plan, servers))
     invalid = [finding.checker for finding in result.findings if not finding.is_unclear]
     assert result.outcome == outcome
     assert sorted({name if name == "servers" else "anomalies" for name in invalid}) == culprits

@@ -50,8 +50,8 @@ NAMES_A_FILE = """
 from splitbrain import simulate
 
 @simulate(system={path!r}, nodes=3, time_limit_s=0.3, quiet_s=0.1, seeds=1, nemesis=())
-def test_it(judged):
-    assert judged.test.system.name == "my-store" and judged.result.counts.ok
+def test_it(checked):
+    assert checked.test.system.name == "my-store" and checked.result.counts.ok
 """
 
 
@@ -76,8 +76,8 @@ def dead(monkeypatch):
     monkeypatch.setattr(StoreClient, "invoke", refuse)
 
 @simulate(nodes=3, time_limit_s=0.5, quiet_s=0.1, seeds=1, nemesis=())
-def test_nothing_is_broken(judged):
-    judged.assert_valid()
+def test_nothing_is_broken(checked):
+    checked.assert_valid()
 """
 
 
@@ -92,14 +92,14 @@ def test_a_simulated_test_that_takes_no_run_is_refused(tmp_path):
     (tmp_path / "test_it.py").write_text(
         "from splitbrain import simulate\n\n@simulate(nodes=3)\ndef test_it():\n    pass\n"
     )
-    assert "takes `judged`" in run_pytest(tmp_path, ".")
+    assert "takes `checked`" in run_pytest(tmp_path, ".")
 
 
 ORDERED = """
 from splitbrain import simulate
 
 @simulate(nodes=3, nemesis=(), time_limit_s=0.5, quiet_s=0.1, seeds=2)
-def test_it(judged):
+def test_it(checked):
     raise AssertionError("order " + "-".join({f"n{number}" for number in range(12)}))
 """
 
@@ -158,17 +158,17 @@ from splitbrain import simulate
 SMALL = {"nodes": 3, "rate": 50.0, "seeds": 1, "first_seed": 11}
 
 @simulate(on="docker", nemesis=(), time_limit_s=2.0, **SMALL)
-def test_on_docker_without_an_engine(judged):
-    assert not judged.anomalies()
+def test_on_docker_without_an_engine(checked):
+    assert not checked.anomalies()
 
 @simulate(nemesis=("partition",), target="leader", time_limit_s=15.0, checkers=("linearizability",),
           check_timeout_s=0.001, options={"replication": "async", "values": 3}, **SMALL)
-def test_nothing_was_decided(judged):
-    assert not judged.anomalies()
+def test_nothing_was_decided(checked):
+    assert not checked.anomalies()
 
 @simulate(nemesis=("kill",), target="none", time_limit_s=2.0, **SMALL)
-def test_no_fault_was_injected(judged):
-    assert not judged.anomalies()
+def test_no_fault_was_injected(checked):
+    assert not checked.anomalies()
 """
 
 
@@ -187,7 +187,7 @@ ALL_UNTESTED = """
 from splitbrain import simulate
 
 @simulate(nodes=3, nemesis=("kill",), target="none", rate=50.0, time_limit_s=1.0, seeds=2)
-def test_it(judged):
+def test_it(checked):
     pass
 """
 
@@ -215,8 +215,8 @@ StoreClient.invoke = spin
 cpu_limit.GRACE_S = cpu_limit.SAFETY_FACTOR = 0.2
 
 @simulate(nodes=3, time_limit_s=0.5, quiet_s=0.1, seeds=1)
-def test_it(judged):
-    judged.assert_valid()
+def test_it(checked):
+    checked.assert_valid()
 """
 
 
@@ -245,12 +245,12 @@ def setup_module():
     assert not {"msgspec", "numpy", "rich"} & set(sys.modules)
 
 @pytest.fixture
-def judged():
+def checked():
     return "mine"
 
 @pytest.mark.cluster("large")
-def test_it(cluster, judged):
-    assert cluster in (1, 2) and judged == "mine"
+def test_it(cluster, checked):
+    assert cluster in (1, 2) and checked == "mine"
 """
 
 

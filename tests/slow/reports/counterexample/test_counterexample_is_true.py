@@ -103,7 +103,7 @@ def test_the_counterexamples_of_more_than_a_hundred_failed_runs_are_true(tmp_pat
     assert failed >= 100
 
 
-def test_judging_a_run_again_gives_the_same_counterexample(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_checking_a_run_again_gives_the_same_counterexample(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     words = shlex.split("--nemesis partition --target leader --time-limit 8 --seed 11 --replication async")
     assert main(["run", *words, "--store", str(tmp_path)]) == 1
     printed = capsys.readouterr().out

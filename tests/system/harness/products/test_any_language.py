@@ -41,7 +41,7 @@ def test_the_bug_of_a_store_is_found_by_a_command(language: str, fixed: str, tmp
         for name in ("store", "client"):
             subprocess.run(["go", "build", "-o", name, f"{name}.go"], cwd=directory, check=True, timeout=300)
     server, client, faults = STORES[language]
-    assert judge(directory, server, client, *faults, fixed=fixed) == ("valid" if fixed else "invalid")
+    assert check(directory, server, client, *faults, fixed=fixed) == ("valid" if fixed else "invalid")
 
 
 @pytest.mark.docker
@@ -54,7 +54,7 @@ def test_a_server_and_its_files_are_brought_to_containers_and_machines(environme
             options += stack.enter_context(somebodys_machines(tmp_path, ("n1", "n2", "n3"))).flags()
         else:
             options += ["--image", build_node_image(stack.enter_context(connect()), None, lambda: False)]
-        assert judge(tmp_path / "examples", "python3 store.py", "python3 client.py", *options) == "invalid"
+        assert check(tmp_path / "examples", "python3 store.py", "python3 client.py", *options) == "invalid"
 
 
 @pytest.mark.user_namespaces
@@ -69,7 +69,7 @@ def test_a_user_without_root_and_without_sbin_on_the_path_can_cut_links(tmp_path
     assert b"the packet filters block" in gzip.decompress((tmp_path / "latest/history.jsonl.gz").read_bytes())
 
 
-def judge(directory: Path, server: str, client: str, *options: str, fixed: str = "") -> str:
+def check(directory: Path, server: str, client: str, *options: str, fixed: str = "") -> str:
     """Run a test in a directory, and return what it says about linearizability."""
     load = ("--time-limit", "12", "--rate", "60", "--concurrency", "5", "--json", "--store", "runs")
     words = ["run", "--server", f"{server} {{node}} {{port}} {{peers}} {{data}}", "--client", client, *options, *load]

@@ -1,4 +1,4 @@
-"""SIGTERM ends a run within ten seconds in every phase. What was recorded is kept and judged; nothing else is left."""
+"""SIGTERM ends a run within ten seconds in every phase. What was recorded is kept and checked; nothing else is left."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ GET = {"op": "get", "result": "x"}
 
 @pytest.fixture
 def check(tmp_path, capsys):
-    """Judge operations that ran one after another. Returns the exit code, and the output with single blanks."""
+    """Check operations that ran one after another. Returns the exit code, and the output with single blanks."""
 
     def run(operations, *options):
         records = [{"start": 2 * row, "end": 2 * row + 1} | fields for row, fields in enumerate(operations)]
@@ -61,7 +61,7 @@ def test_an_answer_can_be_declared_an_error(ending, name, check):
         [{"op": "delete"}, {"op": "get", "result": "", "found": True}],
     ],
 )
-def test_an_answer_that_no_model_judges_is_refused_with_an_option_that_keeps_the_reads(operations, check):
+def test_an_answer_that_no_model_checks_is_refused_with_an_option_that_keeps_the_reads(operations, check):
     code, text = check([PUT, *operations, GET])
     assert code == 254
     assert check([PUT, *operations, GET], *re.search(r"--names \S+", text)[0].split())[0] == 1
@@ -91,7 +91,7 @@ def test_an_empty_error_is_one_where_others_are_null(check):
 
 
 @pytest.mark.parametrize(("answer", "code"), [(True, 0), (False, 1)])
-def test_the_answer_of_a_remove_from_a_set_is_judged(answer, code, check):
+def test_the_answer_of_a_remove_from_a_set_is_checked(answer, code, check):
     operations = [{"op": "add", "arg": 1, "result": True}, {"op": "remove", "arg": 1, "result": answer}]
     assert check([*operations, {"op": "contains", "arg": 2, "result": False}])[0] == code
 

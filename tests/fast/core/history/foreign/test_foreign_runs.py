@@ -1,4 +1,4 @@
-"""Run directories and workloads of Jepsen and Maelstrom, judged by `splitbrain check`."""
+"""Run directories and workloads of Jepsen and Maelstrom, checked by `splitbrain check`."""
 
 import json
 
@@ -40,7 +40,7 @@ FORMS = {"history.edn": as_edn, "history.txt": as_table, "jepsen.log": as_log}
 
 @pytest.fixture
 def check(tmp_path, capsys):
-    """Write a run directory and judge it. Returns the exit code, and the result or the error."""
+    """Write a run directory and check it. Returns the exit code, and the result or the error."""
 
     def run(files, *options):
         for name, text in files.items():
@@ -97,7 +97,7 @@ def test_the_figures_of_the_results_tell_the_model(check):
     assert check({"history.edn": LAGGING_SET, "results.edn": "{:valid? true, :stable-count 1}"})[0] == 0
 
 
-def test_echo_is_refused_as_having_nothing_to_judge(check):
+def test_echo_is_refused_as_having_nothing_to_check(check):
     code, error = check({"history.edn": as_edn(operation(0, "echo", '"hi"'))})
     assert code == 254
     assert "line 1: this is Maelstrom's echo workload" in error
@@ -119,7 +119,7 @@ STALE = as_edn([*operation(0, "txn", "[[:w 4 1]]"), *operation(1, "txn", "[[:r 4
         ("", 1),
     ],
 )
-def test_a_directory_is_judged_by_the_level_that_its_log_asks_for(log, code, check):
+def test_a_directory_is_checked_by_the_level_that_its_log_asks_for(log, code, check):
     assert check({"history.edn": STALE, "jepsen.log": log})[0] == code
 
 
@@ -129,7 +129,7 @@ def test_an_option_wins_over_the_directory_and_both_verdicts_are_shown(check):
     assert code == 1
     assert result["notes"] == [
         "results.edn says valid; our verdict is violation.",
-        "jepsen.log asks for serializable; strict-serializable was judged.",
+        "jepsen.log asks for serializable; strict-serializable was checked.",
     ]
 
 
@@ -309,7 +309,7 @@ def test_what_would_be_ignored_is_applied_or_refused(history, options, code, che
     assert check({"history.edn": history}, *options.split())[0] == code
 
 
-def test_the_history_file_of_a_directory_is_judged_as_the_directory_is(tmp_path, check):
+def test_the_history_file_of_a_directory_is_checked_as_the_directory_is(tmp_path, check):
     assert check({"history.edn": SKEWED, "jepsen.log": ":consistency-models [:snapshot-isolation]"})[0] == 0
     assert main(["check", str(tmp_path / "history.edn"), "--json"]) == 0
 

@@ -33,7 +33,7 @@ def as_table(events, prefix=""):
 
 @pytest.fixture
 def check(tmp_path, capsys):
-    """Write files and judge their directory. Returns the exit code, and the output with single blanks."""
+    """Write files and check their directory. Returns the exit code, and the output with single blanks."""
 
     def run(files, *options):
         for name, text in files.items():

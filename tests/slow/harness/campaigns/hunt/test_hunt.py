@@ -158,7 +158,7 @@ def test_what_the_user_has_set_stays_as_it_is():
 
 
 @pytest.mark.parametrize(("guarantee", "are_drawn"), [("linearizability", True), ("read-your-writes", False)])
-def test_deletes_are_drawn_only_if_the_checkers_can_judge_them(guarantee, are_drawn):
+def test_deletes_are_drawn_only_if_the_checkers_can_check_them(guarantee, are_drawn):
     def offer(case):
         return valid_result(case, supported=frozenset({"read", "write", "delete"}))
 

@@ -16,7 +16,7 @@ from splitbrain.harness.campaigns.hunt.rounds import Round
 from splitbrain.harness.campaigns.storing import store_run
 from splitbrain.harness.publishing.records import read_counterexample
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.read_back import read_and_judge
+from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.faults import FaultWindow
 from splitbrain.interfaces.environment_kind import environment_traits
@@ -62,7 +62,7 @@ def test_a_hang_that_reproduces_is_kept_as_a_violation_of_a_declared_limit(hunt,
     assert [(broken.anomaly, broken.guarantee) for broken in result.facts.broken] == [(anomaly, "liveness")]
     tried = " ".join(read_counterexample(result.run).tried)
     assert all(words in tried for words in ("chose --recovery-limit 225", "It reproduced", "without faults served"))
-    _, checked = read_and_judge(build_test(open_run(result.run.path).plan(), Service()), result.run.path)
+    _, checked = read_and_check(build_test(open_run(result.run.path).plan(), Service()), result.run.path)
     assert checked.outcome == result.outcome == "violation"
     stored = store_run(tmp_path / "client", Round(name="hunt", plan=PLAN), replace(result, run=None))
     assert stored.plan().options["recovery_limit"] == 225

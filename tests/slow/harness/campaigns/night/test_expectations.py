@@ -69,7 +69,7 @@ def test_what_another_command_expects_does_not_fail_a_summary():
     assert main(["runs", "summary", "store", "--store", "merged"]) == 0
 
 
-def test_finds_may_name_an_anomaly_that_only_the_judge_reports():
+def test_finds_may_name_an_anomaly_that_only_the_check_reports():
     written = WrittenConfiguration({"options": {}}, "shows", ("conflicting-updates",))
     assert written.resolve(runs=1).case.finds == ("conflicting-updates",)
 

@@ -77,7 +77,7 @@ def test_beyond_the_contract_guarantees_break(run_command):
     assert broken & {"linearizability", "durability"}
 
 
-def test_a_run_that_is_the_same_twice_is_judged_as_usual(run_command):
+def test_a_run_that_is_the_same_twice_is_checked_as_usual(run_command):
     code, result = run_command("--twice", "--nemesis", "partition,kill", "--seed", "3", "--world", "scheduler=pct")
     assert (code, result["outcome"]) == (0, "valid"), result["reason"]
 
@@ -164,9 +164,9 @@ def test_partitions_that_are_healed_on_slow_links_are_known_to_be_healed():
     options = {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300}
     healed = []
     for seed in range(12):
-        judged = run_plan({**plan, **kinds, "seed": seed, "options": options})
-        windows = fault_windows(judged.history.events)
-        assert not judged.anomalies(), seed
+        checked = run_plan({**plan, **kinds, "seed": seed, "options": options})
+        windows = fault_windows(checked.history.events)
+        assert not checked.anomalies(), seed
         assert all(window.healed_proven for window in windows), seed
         shaped = [window for window in windows if window.kind == "packet" and "delay" in window.detail]
         partitions = [window for window in windows if window.kind == "partition"]

@@ -1,0 +1,178 @@
+"""Turns a history into a result. Runs, `splitbrain check` and Python tests all call `analyze`, so they agree.
+
+result = analyze(history, [Linearizability("register")], Budget(10))
+result.outcome
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from splitbrain.checkers.core.compose import check_all
+from splitbrain.checkers.core.protocol import Budget, Checker
+from splitbrain.checkers.core.symptoms import with_symptoms
+from splitbrain.checkers.core.unknown_writes import drop_explained_anomalies
+from splitbrain.harness.analysis import outcome, results
+from splitbrain.harness.analysis.early_proofs import find_early_violations
+from splitbrain.harness.analysis.exemptions import CheckedRun
+from splitbrain.harness.analysis.findings import (
+    breaks_guarantee,
+    describe_unguaranteed,
+    explain_symptoms,
+    list_findings,
+)
+from splitbrain.harness.analysis.verifying import verify_verdicts
+from splitbrain.harness.analysis.without_reads import UndecidedError, find_hidden_violations
+from splitbrain.harness.health.availability import Availability
+from splitbrain.harness.health.coverage import Coverage, find_commonest
+from splitbrain.harness.health.evidence import weigh_claims
+from splitbrain.harness.health.exits import check_servers
+from splitbrain.harness.health.missing_data import check_data_exists
+from splitbrain.harness.health.recorded_run import RecordedRun
+from splitbrain.harness.health.recovery import check_recovery, list_late_readers
+from splitbrain.harness.health.replicas import check_replicas
+from splitbrain.harness.health.statistics import Statistics
+from splitbrain.history import History
+from splitbrain.history.fault_effects import assess_faults
+from splitbrain.plan import Thresholds
+from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.verdict import Verdict
+
+if TYPE_CHECKING:
+    from splitbrain.harness.analysis.run_facts import RunFacts
+
+UNDECIDED: Final = "hidden-anomalies"
+"""The `Verdict.checker` of a further check that did not finish."""
+
+
+def analyze(
+    history: History,
+    checkers: Sequence[Checker],
+    budget: Budget,
+    run: RunFacts | None = None,
+    *,
+    title: str = "",
+    verify: str = "quick",
+) -> Result:
+    """Run the checkers, verify their certificates, apply the exemptions, and decide the outcome.
+
+    Args:
+        budget: The time for all checkers and verifiers together.
+        run: What else is known, if the history is that of one of our runs. Then the servers, the logs and the
+            guarantees are checked too, and whether the run tested what it was meant to.
+        title: The title of the result, such as the name of the file. A run has the title of its plan.
+        verify: How many certificates to verify: "quick", "all" or "none". See `verify_verdicts`.
+    """
+    verdicts = check_all(history, [*checkers, *_choose_extra_checkers(run)], budget)
+    if run is None:
+        verdicts = [drop_explained_anomalies(history, verdict) for verdict in verdicts]
+    verifiers = checkers if run is None else [*checkers, *run.log_checkers]
+    verdicts = verify_verdicts(history, verdicts, verifiers, budget, verify)
+    checkers_by_name = {checker.info.name: checker for checker in checkers}
+    verdicts = [with_symptoms(history, verdict, checkers_by_name.get(verdict.checker), budget) for verdict in verdicts]
+
+    # From here on, verdicts are only added, and never edited.
+    if run is not None:
+        return _sum_up_run(history, verdicts, run, checkers, budget)
+    why_untested = Coverage().check(history, Budget()).reason
+    return results.sum_up_history(history, verdicts, assess_faults(history), title=title, why_untested=why_untested)
+
+
+def _choose_extra_checkers(run: RunFacts | None) -> list[Checker]:
+    """Every history gets statistics. Availability matters only if a run has faults, or limits to check."""
+    if run is None:
+        return [Statistics()]
+    thresholds = run.plan.thresholds
+    if not run.plan.nemesis and thresholds == Thresholds():
+        return [*run.log_checkers, Statistics()]
+    availability = Availability(
+        ok_share_min=thresholds.success_share_min,
+        recovery_s_max=thresholds.recovery_s_max,
+        unavailable_s_max=thresholds.unavailable_s_max,
+    )
+    return [*run.log_checkers, availability, Statistics()]
+
+
+def _sum_up_run(
+    history: History, verdicts: Sequence[Verdict], run: RunFacts, checkers: Sequence[Checker], budget: Budget
+) -> Result:
+    """Build the result of one of our runs, with verdicts on its servers and on the test itself."""
+    plan = run.plan
+    recorded = RecordedRun(
+        history=history,
+        plan=plan,
+        servers=run.servers,
+        unread_logs=run.unread_logs,
+        checked={name for verdict in verdicts if verdict.role == "guarantee" for name in verdict.guarantees},
+        untested_guarantees=run.untested_guarantees,
+        caveats=list(dict.fromkeys(verdict.caveat for verdict in verdicts if verdict.caveat)),
+    )
+    claims = weigh_claims(recorded, run.requirements)
+    errors = find_commonest(recorded.errors)
+    checked = CheckedRun(
+        plan=plan,
+        history=history,
+        faults=recorded.faults,
+        verdicts=(*verdicts, *_check_cluster(recorded), outcome.sum_up_claims(claims, errors, recorded)),
+        servers=run.servers,
+        guarantees=run.guarantees,
+    )
+    checked = _check_again(checked, checkers, budget, compares_by_reading=run.compares_by_reading)
+    findings = list_findings(checked)
+    untested = {name for claim in claims for gap in claim.gaps for name in gap.guarantees}
+    decision = outcome.decide(checked.verdicts, findings, run.failure, untested=untested)
+
+    title = results.format_title(plan)
+    unguaranteed = describe_unguaranteed(checked, findings)
+    result = results.build_result(
+        history, checked.verdicts, decision, title, recorded.faults, plan.nemesis, recorded.recovery_times
+    )
+    return msgspec.structs.replace(
+        result,
+        headline=results.write_run_headline(decision, recorded.faults, claims, run.unchecked, unguaranteed),
+        findings=tuple(findings),
+        symptoms=tuple(explain_symptoms(checked, findings)),
+        plan=msgspec.to_builtins(plan.masked()),
+        repeat=run.repeat,
+        claims=claims,
+        unchecked=tuple(run.unchecked),
+        blind_spots=run.blind_spots,
+        errors=errors if decision.outcome == "untested" else (),
+    )
+
+
+def _check_cluster(run: RecordedRun) -> list[Verdict]:
+    """Return the violations that need no checker: lost data, replicas that differ, and servers that failed."""
+    verdicts = []
+    # A server that is still loading may say that the data does not exist, and serve a read later.
+    if not list_late_readers(run):
+        verdicts.append(check_data_exists(run.history, run.faults, run.plan.nodes))
+    if run.servers is not None:
+        verdicts.append(check_replicas(run.servers, run.faults))
+        verdicts.append(check_servers(run.servers, run.faults, run.upgrades.values()))
+        verdicts.append(check_recovery(run))
+    return [verdict for verdict in verdicts if verdict is not None]
+
+
+def _check_again(
+    run: CheckedRun, checkers: Sequence[Checker], budget: Budget, *, compares_by_reading: bool
+) -> CheckedRun:
+    """Add the bugs that exempted anomalies hide: those behind stale reads, and those from before an exemption."""
+    verdicts = list(run.verdicts)
+    try:
+        if run.anomalies and run.guarantees is not None and not breaks_guarantee(run):
+            hidden = find_hidden_violations(run.history, checkers, budget, compares_by_reading=compares_by_reading)
+            verdicts.extend(hidden)
+            extended = replace(run, verdicts=tuple(verdicts))
+            if breaks_guarantee(extended):  # otherwise they only repeat what is expected, and are dropped
+                run = extended
+            verdicts = list(run.verdicts)
+        verdicts.extend(find_early_violations(run, checkers, budget, compares_by_reading=compares_by_reading))
+    except UndecidedError as error:  # the verdicts that were found until then stay
+        summary = f"The exempted anomalies may hide others: {error}."
+        verdicts.append(Verdict(checker=UNDECIDED, answer="unknown", summary=summary))
+    return replace(run, verdicts=tuple(verdicts))

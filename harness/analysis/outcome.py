@@ -1,0 +1,182 @@
+"""Combines the verdicts and findings of a history into one outcome. `results.py` builds the rest of the result.
+
+`decide` is the only place that makes an outcome from verdicts. The first of these that applies is the outcome:
+
+    harness          splitbrain itself failed, so the history may be wrong
+    violation        an anomaly counts, or all are expected; that holds even if little else worked
+    infrastructure   the environment failed
+    inconclusive     the proof of a checker failed its verification
+    untested         an anomaly is unclear, or evidence is missing, as when no fault took effect (`health/evidence.py`)
+    inconclusive     a checker could not decide, usually because its budget ran out
+    valid            at least one guarantee was checked, and all held
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from splitbrain.base.output import escape_unencodable
+from splitbrain.base.words import join_words
+from splitbrain.harness.health.coverage import Coverage, write_reason
+from splitbrain.harness.health.recorded_run import RecordedRun
+from splitbrain.verdicts.anomalies import count_anomalies
+from splitbrain.verdicts.result import (
+    Claim,
+    ErrorCount,
+    ExplainedOutcome,
+    Finding,
+)
+from splitbrain.verdicts.verdict import FAILED, MISSED_WRITES, Outcome, Verdict, flatten_verdicts
+
+if TYPE_CHECKING:
+    from splitbrain.harness.analysis.run_facts import Failure
+
+_GUARANTEES_IN_WORDS: Final = {
+    "at-least-once": "at-least-once delivery",
+    "exactly-once": "exactly-once delivery",
+    "bank": "the bank's invariant",
+    "eventual": "eventual consistency",
+    "read-your-writes": "read-your-writes",
+    "sequential": "sequential consistency",
+}
+"""How a headline names these guarantees. In the names of all others, hyphens become spaces."""
+REFUTED: Final = (
+    "A checker's proof failed verification. This is a bug in splitbrain: please report it and attach the history."
+)
+PROVES_NOTHING: Final = "This run proves nothing"
+
+
+class Decision(NamedTuple):
+    """An outcome, with its headline as a clause without a full stop. The other fields are those of a `Result`."""
+
+    outcome: Outcome
+    clause: str
+    reason: str = ""
+    without_expected: ExplainedOutcome | None = None
+    failure: ExplainedOutcome | None = None
+
+
+def sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], run: RecordedRun) -> Verdict:
+    """Build the verdict on the test itself. "valid" means that it was meaningful, and says nothing about the system."""
+    name = Coverage.info.name
+    counts = {
+        "faults": len(run.faults),
+        "faults_proven": sum(fault.proven for fault in run.faults),
+        "operations_during_faults": run.during_faults,
+        "changes_of_leader": run.changes_of_leader or 0,
+        "malformed_answers": run.malformed_answers.total(),
+        "nodes_that_answered": len(run.answering),
+    }
+    gaps = [gap for claim in claims for gap in claim.gaps if not gap.is_tolerated]
+    if gaps:
+        reason = write_reason(gaps, errors)
+        summary = " ".join(gap.detail for gap in gaps)
+        return Verdict(checker=name, answer="unknown", summary=summary, counts=counts, reason=reason, role="coverage")
+    summary = " ".join(claim.shown for claim in claims if claim.shown)
+    return Verdict(checker=name, answer="valid", summary=summary, counts=counts, role="coverage")
+
+
+def decide(
+    verdicts: Sequence[Verdict],
+    findings: Sequence[Finding],
+    failure: Failure | None = None,
+    *,
+    why_untested: str = "",
+    untested: Collection[str] = (),
+) -> Decision:
+    """Make the outcome, and the outcome without expected anomalies.
+
+    Args:
+        findings: Those of the verdicts, with the exemptions applied.
+        failure: How the run itself failed, if it did.
+        why_untested: Why a history without claims proves nothing, or "".
+        untested: Guarantees that lack evidence. The headline does not name them beside those that have it.
+    """
+    failed = None if failure is None else ExplainedOutcome(failure.outcome, escape_unencodable(failure.reason))
+    invalid = [verdict for verdict in verdicts if verdict.answer == "invalid"]
+    are_all_exempted = bool(findings) and all(finding.guaranteed is False for finding in findings)
+    unclear = [finding for finding in findings if finding.is_unclear]
+    is_violation = bool(invalid) and not (are_all_exempted and unclear)
+
+    if failed is not None and not (is_violation and failed.outcome == "infrastructure"):
+        clause = "The run failed" if failed.outcome in FAILED else PROVES_NOTHING
+        return Decision(failed.outcome, clause, failed.reason, failure=failed)
+    rest = _decide_without_anomalies(verdicts, findings, why_untested, untested)
+    if not is_violation:
+        return rest
+    return Decision(
+        outcome="violation",
+        clause=_describe_broken_guarantees(invalid, unclear={finding.kind.name for finding in unclear}),
+        reason="" if failed is None else failed.reason,
+        without_expected=(failed or ExplainedOutcome(rest.outcome, rest.reason)) if are_all_exempted else None,
+        failure=failed,
+    )
+
+
+def _decide_without_anomalies(
+    verdicts: Sequence[Verdict], findings: Sequence[Finding], why_untested: str, untested: Collection[str]
+) -> Decision:
+    """Decide as if no anomaly counted."""
+    if any(verdict.is_refuted for verdict in verdicts):
+        return Decision(outcome="inconclusive", clause=REFUTED.removesuffix("."), reason=REFUTED)
+
+    reasons = [f"{finding.headline}, but {finding.reason}." for finding in findings if finding.is_unclear][:1]
+    for verdict in verdicts:
+        if verdict.role == "coverage" and verdict.answer == "unknown":
+            reasons.append(verdict.reason or verdict.summary)
+    if reasons:
+        return Decision(outcome="untested", clause=PROVES_NOTHING, reason=" ".join(reasons))
+    if why_untested:
+        return Decision(outcome="untested", clause="This history proves nothing", reason=why_untested)
+
+    if doubts := list(_list_doubts(verdicts, findings)):
+        names = format_guarantees([checker for checker, _ in doubts])
+        reason = " ".join(f"{checker}: {doubt}" for checker, doubt in doubts)
+        return Decision(outcome="inconclusive", clause=f"{names} could not be decided", reason=reason)
+
+    if findings:
+        return Decision(outcome="valid", clause="What is guaranteed held")
+    confirmed = [name for verdict in verdicts for name in _list_confirmed_guarantees(verdict)]
+    if not confirmed:
+        reason = "The checkers that ran only measure."
+        return Decision(outcome="untested", clause="No guarantee was checked", reason=reason)
+    tested = [name for verdict in verdicts for name in _list_confirmed_guarantees(verdict, untested)]
+    return Decision(outcome="valid", clause=f"{format_guarantees(tested or confirmed)} held")
+
+
+def _list_doubts(verdicts: Sequence[Verdict], expected: Sequence[Finding]) -> Iterator[tuple[str, str]]:
+    """Yield each checker that leaves the outcome open, with its reason."""
+    may_miss_writes = any(finding.kind.cause == "stale read" for finding in expected)
+    for verdict in verdicts:
+        is_explained = may_miss_writes and verdict.counts.get(MISSED_WRITES)
+        if verdict.answer == "unknown" and verdict.role != "advisory" and not is_explained:
+            yield verdict.checker, verdict.reason or verdict.summary
+        elif verdict.answer == "invalid" and not count_anomalies(verdict):  # no exemption can cover it
+            yield verdict.checker, f"it reports a violation without an anomaly: {verdict.summary}"
+
+
+def _list_confirmed_guarantees(verdict: Verdict, untested: Collection[str] = ()) -> list[str]:
+    if verdict.answer != "valid" or verdict.role not in ("guarantee", "advisory") or not verdict.guarantees:
+        return []
+    tested = [name for name in verdict.guarantees if name not in untested]
+    return [verdict.title] if verdict.title and len(tested) == len(verdict.guarantees) else tested
+
+
+def _describe_broken_guarantees(invalid: Sequence[Verdict], unclear: Collection[str]) -> str:
+    names: list[str] = []
+    for verdict in flatten_verdicts(invalid):
+        for anomaly in verdict.anomalies:
+            if anomaly.name not in unclear:
+                names += anomaly.guarantee.split("+")  # session guarantees can be violated in combination: "a+b"
+    guarantees = list(dict.fromkeys(names))
+    verb = "were" if len(guarantees) > 1 else "was"
+    if not guarantees:
+        guarantees = [verdict.checker for verdict in invalid]
+    return f"{format_guarantees(guarantees)} {verb} broken"
+
+
+def format_guarantees(names: Sequence[str]) -> str:
+    """List guarantees for the start of a sentence: "Durability and monotonic reads"."""
+    text = join_words([_GUARANTEES_IN_WORDS.get(name, name.replace("-", " ")) for name in names])
+    return text[:1].upper() + text[1:]
