@@ -32,7 +32,7 @@
   resource_group: splitbrain-$CI_COMMIT_REF_SLUG # two summaries at once would overwrite each other's cache
   variables:
     SPLITBRAIN_FAIL_ON: any
-    SPLITBRAIN_JOBS: "0" # how many jobs run tests; with 0, a job is missed only if the night before had it
+    SPLITBRAIN_JOBS: "0" # how many jobs run tests; with 0, a job is missed only if the nightly run before had it
     SPLITBRAIN_KNOWN: known.toml
     SPLITBRAIN_KEEP: 80MB # by default, GitLab refuses artefacts above 100 MB
   cache:
@@ -40,7 +40,7 @@
     when: always
     paths: [store]
   script:
-    - rm -f store/nights/latest.* store/nights/annotations.json # never publish the last night's reports again
+    - rm -f store/nights/latest.* store/nights/annotations.json # never publish the last nightly run's reports again
     - >-
       splitbrain runs summary splitbrain-jobs/* --store store --annotate gitlab
       --expect-jobs "$SPLITBRAIN_JOBS" --pipeline "$CI_PIPELINE_ID"

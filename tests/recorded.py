@@ -7,7 +7,7 @@ The record covers:
 
 - simulated runs of every workload and every fault, default runs with their scenarios, triggered faults, and runs that
   stop at a violation;
-- simulated hunts and a small night, with every run that they keep;
+- simulated hunts and a small nightly run, with every run that they keep;
 - the histories in ../shared/corpus and ../shared/cases.
 
 A run must write the same history, byte for byte, tell the same counterexample, and call the same anomalies guaranteed.

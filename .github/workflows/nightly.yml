@@ -1,4 +1,4 @@
-# Every night: each configuration under each fault type, on the simulated environment and on containers.
+# Every nightly run: each configuration under each fault type, on the simulated environment and on containers.
 # `accept` holds the exit codes that keep the guarantee: 0 where the configuration guarantees the guarantee under that fault,
 # 1 where it must be seen broken (a run that does not see it has lost its eyes), both where it merely may break.
 # And examples/all-faults.toml, several faults at once, which fails also if the store comes back too slowly.

@@ -2,8 +2,8 @@
 
     .venv/bin/python benchmarks/reports/index.py [RUNS [DIRECTORY]]        default: 10,000 in a temporary directory
 
-The store has 30 nights of 12 configurations under 5 faults. Each run directory holds only its record, which is all
-that the index reads. The findings are made up, so that the page shows every state.
+The store has 30 nightly runs of 12 configurations under 5 faults. Each run directory holds only its record, which is
+all that the index reads. The findings are made up, so that the page shows every state.
 """
 
 from __future__ import annotations
@@ -28,44 +28,44 @@ from splitbrain.archive import index
 from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.publishing import overview
 
-NIGHTS = 30
+NIGHTLIES = 30
 ADDED_RUNS = 100
 WORKLOADS = ("register", "session", "queue", "lock")
 REPLICATIONS = ("quorum", "sync", "async")
 FAULTS = ("partition", "kill", "pause", "power", "clock-skew")
 COMBINATIONS = list(product(WORKLOADS, REPLICATIONS, FAULTS))
-REGRESSION_NIGHT = 23
-"""From this night on, one combination fails, and all are unavailable for longer."""
+REGRESSION_NIGHTLY = 23
+"""From this nightly run on, one combination fails, and all are unavailable for longer."""
 
 
-def is_failing(number: int, night: int) -> bool:
+def is_failing(number: int, nightly: int) -> bool:
     """Decide whether a made-up run loses writes."""
     workload, replication, fault = COMBINATIONS[number % len(COMBINATIONS)]
     match workload, replication, fault:
-        case "register", "quorum", "power":  # new last night
-            return night == NIGHTS - 1
+        case "register", "quorum", "power":  # new last nightly run
+            return nightly == NIGHTLIES - 1
         case "session", "quorum", "kill":  # failing for a week
-            return night >= REGRESSION_NIGHT
+            return nightly >= REGRESSION_NIGHTLY
         case "queue", "quorum", "pause":  # flaky
             return number % 7 == 0
         case "lock", "quorum", "partition":  # fixed long ago
-            return 4 < night < 12
+            return 4 < nightly < 12
         case _, "async", "partition":  # expected, and seen in most runs
             return number % 11 > 3
         case _:
             return False
 
 
-def make_record(number: int, night: int) -> Record:
+def make_record(number: int, nightly: int) -> Record:
     """Make up the record of a run."""
     workload, replication, fault = COMBINATIONS[number % len(COMBINATIONS)]
     configuration = RunConfiguration(
         system="leader-follower", workload=workload, on="sim", settings={"replication": replication}
     )
     unavailability_spread_s = number % 97 / 100
-    if night < REGRESSION_NIGHT:
+    if nightly < REGRESSION_NIGHTLY:
         unavailability_spread_s /= 2
-    at = datetime.now(UTC) - timedelta(days=NIGHTS - 1 - night)
+    at = datetime.now(UTC) - timedelta(days=NIGHTLIES - 1 - nightly)
     record = Record(
         run=f"leader-follower-{workload}/{at:%Y%m%dT%H%M%S}-{number:06x}",
         at=at.isoformat(timespec="seconds"),
@@ -78,7 +78,7 @@ def make_record(number: int, night: int) -> Record:
         versions={"splitbrain": "0.1.0, commit 0123456789ab", "Python": "3.11.2"},
         unavailable_s=0.3 + unavailability_spread_s,
     )
-    if not is_failing(number, night):
+    if not is_failing(number, nightly):
         return record
     headline = "Acknowledged writes were lost"
     anomaly = RecordedAnomaly("lost-write", headline, guaranteed=replication != "async")
@@ -124,7 +124,7 @@ def measure_store(runs: int, store: Path) -> None:
     """Fill a new store, and measure."""
     store.mkdir()
     for number in range(runs):
-        record = make_record(number, number * NIGHTS // runs)
+        record = make_record(number, number * NIGHTLIES // runs)
         (store / record.run).mkdir(parents=True)
         (store / record.run / index.RECORD).write_bytes(record.to_line())
     with measure(f"splitbrain runs index, {runs:,} runs"):
@@ -133,7 +133,7 @@ def measure_store(runs: int, store: Path) -> None:
     print(f"{'index.html':<36}{(store / overview.PAGE).stat().st_size / 1e6:9.1f} MB")
     with measure(f"add a run, mean of {ADDED_RUNS}", ADDED_RUNS):
         for number in range(runs, runs + ADDED_RUNS):
-            index.add(store, [make_record(number, NIGHTS - 1)])
+            index.add(store, [make_record(number, NIGHTLIES - 1)])
             overview.refresh(store)
     measure_page(store / overview.PAGE)
 

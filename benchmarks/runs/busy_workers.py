@@ -26,7 +26,7 @@ from distributed import LocalCluster
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
-from splitbrain.harness.campaigns.night.campaign import Night, NightCase, NightConfiguration
+from splitbrain.harness.campaigns.nightly.campaign import Nightly, NightlyCase, NightlyConfiguration
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.runs.resolve import resolve
 
@@ -92,7 +92,7 @@ def main():
         store = Path(directory)
         address = cluster.scheduler_address.replace("tcp://", "dask://")
         campaigns = {
-            "nightly": Night([NightConfiguration(NightCase(name="sleep", plan=plan), options.cases)]),
+            "nightly": Nightly([NightlyConfiguration(NightlyCase(name="sleep", plan=plan), options.cases)]),
             "hunt": Hunt({"seed": 0}, HuntOptions(rounds=options.cases)),
         }
         for name, campaign in campaigns.items():

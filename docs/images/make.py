@@ -84,10 +84,10 @@ def picture_hunt(directory: Path) -> None:
 
 
 def picture_nightly(directory: Path) -> None:
-    """A night without that bug, and then one with it."""
-    night = "nightly examples/nightly-custom-server.toml --store nightly-store"
-    run_splitbrain(night, directory, exit_code=0, is_fixed=True)
-    run_splitbrain(night, directory, exit_code=1)
+    """A nightly run without that bug, and then one with it."""
+    nightly = "nightly examples/nightly-custom-server.toml --store nightly-store"
+    run_splitbrain(nightly, directory, exit_code=0, is_fixed=True)
+    run_splitbrain(nightly, directory, exit_code=1)
     photograph(directory / "nightly-store/nights/latest.html", "nightly", height=668)
 
 

@@ -19,7 +19,7 @@ from splitbrain.base import registry
 from splitbrain.harness import cli
 from splitbrain.harness.analysis import suites
 from splitbrain.harness.analysis.installed_kinds import list_installed_kinds
-from splitbrain.harness.campaigns.night.known_anomalies import KnownAnomaly, read_entries
+from splitbrain.harness.campaigns.nightly.known_anomalies import KnownAnomaly, read_entries
 from splitbrain.harness.cli import demo, matrix, run_options, runs
 from splitbrain.harness.cli.listing import find_workloads
 from splitbrain.harness.faults.catalogue import general_faults, usable_faults

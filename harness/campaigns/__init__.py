@@ -8,5 +8,5 @@ The machinery:
 - `options`: --jobs, --executor and --shard
 - `statistics`: how often runs fail, with confidence bounds
 
-The three campaigns: `night`, `hunt` and `reduction`.
+The three campaigns: `nightly`, `hunt` and `reduction`.
 """

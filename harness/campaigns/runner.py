@@ -53,13 +53,15 @@ class Campaign:
 
     Attributes:
         size: The number of cases; None if that depends on their results.
-        night: The night that its runs belong to in the index; "" for the day on which each began.
+        nightly: The nightly run that its runs belong to in the index; "" for the day on which each began.
         shard: Which share of a larger campaign it is.
         identity: A hash of everything that determines its cases, from `identify`. It is equal for all shards.
-        series: Set it if a later campaign replaces this one although its identity differs, as the next night does.
+        series: Set it if a later campaign replaces this one although its identity differs, as the next nightly run
+            does.
         provisional_codes: The exit codes of a shard that say nothing about the whole campaign. For example, a shard
             with too few decided runs exits with 2, but other shards may have enough.
-        planned: For a night: the name and the seed of each case, which its manifest records before the first begins.
+        planned: For a nightly run: the name and the seed of each case, which its manifest records before the first
+            begins.
         leaves_manifest: False if no summary should count it.
         summary_directory: Set it if the index sums the campaign up in a few records. The campaign then gets a directory
             in this directory of the store, with its kept runs in `runs/`. Without it, each run has its own record.
@@ -69,7 +71,7 @@ class Campaign:
     """
 
     size: int | None = None
-    night: str = ""
+    nightly: str = ""
     shard: Shard = WHOLE
     identity: str = ""
     series: str = ""
@@ -131,7 +133,7 @@ def announce(campaign: Campaign, store: Path, directory: Run | None = None) -> m
         began=clock.utc_now(),
         number=campaign.shard.number,
         count=campaign.shard.count,
-        night=campaign.night,
+        nightly=campaign.nightly,
         planned=campaign.planned,
         directory="" if directory is None else directory.name_in_store,
         provisional_codes=campaign.provisional_codes,
@@ -169,7 +171,7 @@ def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignR
             _index_summary(campaign, directory, result)
         if manifest_directory is not None:
             manifests.write_manifest(manifest_directory, _complete_manifest(manifest, campaign, result))
-    if result.total.runs and not campaign.night:  # a night's summary writes this page, with its own marks
+    if result.total.runs and not campaign.nightly:  # a nightly run's summary writes this page, with its own marks
         overview.refresh(store, after_batch=True)
     return result
 
@@ -352,7 +354,7 @@ class _Runner:
             result = replace(result, run=None)  # a path from another machine means nothing here
         if result.is_worth_keeping and case.is_always_kept and not self._campaign.summary_directory:
             run = store_run(self._store, case, result)
-            record, is_indexed = index_run(run, case, self._campaign.night)
+            record, is_indexed = index_run(run, case, self._campaign.nightly)
             if not is_indexed:
                 self.result.unindexed += 1
             self.result.made.append(run.name_in_store)

@@ -61,7 +61,7 @@ def store_run(store: Path, case: Case[Any], result: CaseResult[Any]) -> Run:
     return run
 
 
-def index_run(run: Run, case: Case[Any], night: str) -> tuple[Record | None, bool]:
+def index_run(run: Run, case: Case[Any], nightly: str) -> tuple[Record | None, bool]:
     """Add a stored run to the index, by what its files say. If that fails, standard error says why.
 
     Returns:
@@ -75,7 +75,7 @@ def index_run(run: Run, case: Case[Any], night: str) -> tuple[Record | None, boo
     counterexample = records.read_counterexample(run) or build_counterexample_without_history(
         result
     )  # the disk may have been full
-    record = records.make_record(run, case.plan, result, counterexample, night=night)
+    record = records.make_record(run, case.plan, result, counterexample, nightly=nightly)
     return record, records.add_to_index(run, [case.complete_record(record)])
 
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.base.output import escape_line
-from splitbrain.harness.campaigns.night.known_anomalies import CONTROLS, build_configurations, select_entries
+from splitbrain.harness.campaigns.nightly.known_anomalies import CONTROLS, build_configurations, select_entries
 from splitbrain.harness.campaigns.options import add_campaign_options
 from splitbrain.harness.campaigns.tally import AS_EXPECTED_CODE, FAILED_CODE
 from splitbrain.harness.cli import plan_arguments

@@ -1,4 +1,4 @@
-"""Runs and prints a night without a summary page: `run --runs N`, `run --matrix` and `demo anomalies`."""
+"""Runs and prints a nightly run without a summary page: `run --runs N`, `run --matrix` and `demo anomalies`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from splitbrain.base.output import escape_line
 from splitbrain.base.words import format_count
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import open_workers
-from splitbrain.harness.campaigns.night.campaign import ConfigurationRuns, Night, NightCase, NightConfiguration
+from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRuns, Nightly, NightlyCase, NightlyConfiguration
 from splitbrain.harness.campaigns.options import WHOLE
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.statistics import compute_interval, compute_upper_bound
@@ -45,9 +45,9 @@ class ManyRuns:
         made: The directory of each run so far.
     """
 
-    def __init__(self, configurations: Sequence[NightConfiguration], args: argparse.Namespace) -> None:
+    def __init__(self, configurations: Sequence[NightlyConfiguration], args: argparse.Namespace) -> None:
         self.made: list[Run] = []
-        self._night = Night(configurations, args.shard or WHOLE, self._add)
+        self._nightly = Nightly(configurations, args.shard or WHOLE, self._add)
         self._args = args
         self._has_headings = len(configurations) > 1
         self._last_configuration: int | None = None
@@ -57,22 +57,22 @@ class ManyRuns:
         """Make and print the runs. The caller then passes the exit code to the result's `finish`.
 
         Args:
-            earlier_code: The exit code for what has gone wrong before the night began.
+            earlier_code: The exit code for what has gone wrong before the nightly run began.
         """
         args = self._args
-        plans = [part.configuration.case.plan for part in self._night.parts]
+        plans = [part.configuration.case.plan for part in self._nightly.parts]
         with open_workers(args.jobs, args.executor, plans) as workers:
-            result = run_campaign(self._night, workers, args.store or default_store())
-        exit_code = pick_most_urgent(earlier_code, self._night.exit_code)
+            result = run_campaign(self._nightly, workers, args.store or default_store())
+        exit_code = pick_most_urgent(earlier_code, self._nightly.exit_code)
         if args.json:
             print_json(self._to_json(result, exit_code))
         elif result.total.runs:
             self._print_totals(result)
         return result, exit_code
 
-    def _add(self, case: NightCase, result: CaseResult[None]) -> None:
+    def _add(self, case: NightlyCase, result: CaseResult[None]) -> None:
         run = result.run
-        assert run is not None, "a night keeps every run"
+        assert run is not None, "a nightly run keeps every run"
         self.made.append(run)
         record = result.record
         untested = record.untested if record else ()
@@ -106,7 +106,7 @@ class ManyRuns:
         if not self._has_headings:  # different configurations have no common rate
             _print(total.describe_rate())
             return
-        parts = self._night.parts
+        parts = self._nightly.parts
         unexpected = [part for part in parts if part.exit_code != AS_EXPECTED_CODE]
         _print(f"{len(parts) - len(unexpected)} of {format_count(len(parts), 'configuration')} went as expected.")
         for part in unexpected:
@@ -127,7 +127,7 @@ class ManyRuns:
             "interrupted": result.is_interrupted,
             "error": str(result.error or ""),
             "exit_code": result.final_exit_code(exit_code),
-            "configurations": [_part_to_json(part) for part in self._night.parts],
+            "configurations": [_part_to_json(part) for part in self._nightly.parts],
             "results": self._rows,
         }
 
@@ -143,13 +143,13 @@ def _part_to_json(part: ConfigurationRuns) -> dict[str, Any]:
     }
 
 
-def _describe_expectation(case: NightCase) -> str:
+def _describe_expectation(case: NightlyCase) -> str:
     if case.expect == "shows":
         return f"must show {' or '.join(case.finds)}"
     return "must hold" if case.expect == "holds" else "may break what it does not guarantee"
 
 
-def _describe_allowance(case: NightCase, result: CaseResult[None]) -> str:
+def _describe_allowance(case: NightlyCase, result: CaseResult[None]) -> str:
     """Say in brackets why a violation does not count; "" if it counts."""
     if result.is_surprising:
         return ""

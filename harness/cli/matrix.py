@@ -11,7 +11,7 @@ import msgspec
 from splitbrain.base.errors import UsageError
 from splitbrain.base.output import escape_line
 from splitbrain.guarantees.cells import Cell
-from splitbrain.harness.campaigns.night.matrix import build_configuration, build_row_plan, list_rows
+from splitbrain.harness.campaigns.nightly.matrix import build_configuration, build_row_plan, list_rows
 from splitbrain.harness.campaigns.options import add_campaign_options
 from splitbrain.harness.cli.many_runs import ManyRuns
 from splitbrain.harness.runs.resolve import require_available, resolve, select

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from splitbrain.archive.evidence import NightEvidence, find_gaps
+from splitbrain.archive.evidence import NightlyEvidence, find_gaps
 from splitbrain.archive.jobs import read_job
 from splitbrain.archive.marks import KNOWN, find_marks, read_marks
 from splitbrain.archive.record import name_faults
@@ -21,15 +21,15 @@ from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.headroom import JobRange
 from splitbrain.harness.campaigns.hunt.campaign import DEFAULT_LIMIT_S, Hunt
 from splitbrain.harness.campaigns.hunt.record import describe_hunt_configuration
-from splitbrain.harness.campaigns.night import summary
-from splitbrain.harness.campaigns.night.campaign import Night, NightConfiguration
-from splitbrain.harness.campaigns.night.file import (
-    NightFile,
-    NightHunt,
+from splitbrain.harness.campaigns.nightly import summary
+from splitbrain.harness.campaigns.nightly.campaign import Nightly, NightlyConfiguration
+from splitbrain.harness.campaigns.nightly.file import (
+    NightlyFile,
+    NightlyHunt,
     WrittenConfiguration,
     first_seed,
     list_configurations,
-    read_night,
+    read_nightly,
 )
 from splitbrain.harness.campaigns.options import WHOLE, Shard, add_campaign_options
 from splitbrain.harness.campaigns.runner import Campaign, announce, run_campaign
@@ -43,12 +43,12 @@ from splitbrain.plan import Plan
 from splitbrain.plan.flags import format_flag
 
 _ONLY_FOR_RUN: Final = ("plan", "json", "base_image", "runs", "matrix")
-"""Arguments of `splitbrain run` that a night cannot honour."""
+"""Arguments of `splitbrain run` that a nightly run cannot honour."""
 
 
 @dataclass(frozen=True)
-class _NightPart:
-    """One campaign of a night: its runs, or a hunt. `plans` and `jobs` are for `open_workers`."""
+class _NightlyPart:
+    """One campaign of a nightly run: its runs, or a hunt. `plans` and `jobs` are for `open_workers`."""
 
     campaign: Campaign
     plans: list[Plan]
@@ -56,14 +56,14 @@ class _NightPart:
 
 
 def build_parser() -> Parser:
-    """Build a parser of the night's own options. Any other is one of `splitbrain run`, and applies to every plan."""
+    """Build a parser of the nightly run's own options. Any other is one of `splitbrain run`, and applies to every plan."""
     parser = Parser(
         prog="splitbrain nightly",
         usage="splitbrain nightly FILE [OPTIONS] [options of splitbrain run]",
         description="Run many configurations, and write one summary as a page, as Markdown and as JUnit.",
         epilog="example:\n  splitbrain nightly examples/nightly.toml --jobs 4 --fail-on new\n",
     )
-    parser.add_argument("file", type=Path, help="the night's description, or a plan (TOML)")
+    parser.add_argument("file", type=Path, help="the nightly run's description, or a plan (TOML)")
     parser.add_argument("--dry-run", action="store_true", help="check the file and list what would run; start nothing")
     add_campaign_options(parser)
     parser.add_argument("--known", type=Path, metavar="FILE", help=f"marks (default: {KNOWN} beside FILE, else here)")
@@ -72,45 +72,45 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Run the night; returns 1 for findings that count, 2 if something proved nothing, else 0."""
+    """Run the nightly run; returns 1 for findings that count, 2 if something proved nothing, else 0."""
     args, rest = build_parser().parse_known_args(argv)
     args.known = args.known or find_marks(args.file)
     read_marks(args.known)  # refuse a broken file now, not after hours of runs
-    night = read_night(args.file)
+    nightly = read_nightly(args.file)
     seed = first_seed(clock.utc_now().date())
-    configurations = parse_configurations(night, args.file.parent, rest, seed)
+    configurations = parse_configurations(nightly, args.file.parent, rest, seed)
     hunt_configurations = []
-    for hunt_options in night.hunts:
-        only_this_hunt = NightFile(({"plan": hunt_options.plan},), plan=night.plan)
+    for hunt_options in nightly.hunts:
+        only_this_hunt = NightlyFile(({"plan": hunt_options.plan},), plan=nightly.plan)
         hunt_configurations += parse_configurations(only_this_hunt, args.file.parent, rest, seed)
     environments = {select(written.fields).plan.on for written in [*configurations, *hunt_configurations]}
     if len(environments) == 1 and args.executor is None:
         enter_namespace(*environments)
-    # Mistakes are refused now, not hours into the night.
+    # Mistakes are refused now, not hours into the nightly run.
     shard = args.shard or WHOLE
-    resolved = [written.resolve(night.runs) for written in configurations]
+    resolved = [written.resolve(nightly.runs) for written in configurations]
     given = [GivenSettings(written.given, [resolve(written.fields)]) for written in configurations]
     hunts = []
-    for written, options in zip(hunt_configurations, night.hunts, strict=True):
+    for written, options in zip(hunt_configurations, nightly.hunts, strict=True):
         hunt = Hunt(written.fields, options, shard=shard)
         hunts.append(hunt)
         given.append(GivenSettings(written.given, hunt.swarm.list_tests(), varies_options=True))
     plan_arguments.warn_of_ignored(*given)
     if args.dry_run:
-        _print_night(resolved, hunts, night.hunts)
+        _print_nightly(resolved, hunts, nightly.hunts)
         if args.executor is None:  # otherwise the runs are made on other machines
             for plan in [*(each.case.plan for each in resolved), *(hunt.swarm.plan for hunt in hunts)]:
                 require_available(resolve(plan))
         return 0
 
-    runs = _build_night(resolved, hunts, shard, args.store)
+    runs = _build_nightly(resolved, hunts, shard, args.store)
     plans = [configuration.case.plan for configuration in resolved]
     parts = []
     if plans:
-        parts.append(_NightPart(campaign=runs, plans=plans, jobs=args.jobs))
+        parts.append(_NightlyPart(campaign=runs, plans=plans, jobs=args.jobs))
     for hunt in hunts:
         jobs = args.jobs or hunt.choose_jobs(args.executor)
-        parts.append(_NightPart(campaign=hunt, plans=[hunt.swarm.plan], jobs=jobs))
+        parts.append(_NightlyPart(campaign=hunt, plans=[hunt.swarm.plan], jobs=jobs))
     results = _run_parts(parts, args)
     last = results[-1]
     if not any(result.total.runs for result in results) or last.error is not None:
@@ -118,13 +118,13 @@ def main(argv: Sequence[str]) -> int:
 
     made = [directory for result in results for directory in result.made]
     manifests = [part.campaign.manifest_directory.name_in_store for part in parts if part.campaign.manifest_directory]
-    gaps = find_gaps(NightEvidence([read_job(args.store, [*manifests, *made])], is_one_shard=True))
+    gaps = find_gaps(NightlyEvidence([read_job(args.store, [*manifests, *made])], is_one_shard=True))
     kept = [Run(args.store / directory) for directory in made]
-    return last.finish(summary.finish_night(runs.night, kept, gaps, args))
+    return last.finish(summary.finish_nightly(runs.nightly, kept, gaps, args))
 
 
-def _print_night(
-    configurations: Sequence[NightConfiguration], hunts: Sequence[Hunt], limits: Sequence[NightHunt]
+def _print_nightly(
+    configurations: Sequence[NightlyConfiguration], hunts: Sequence[Hunt], limits: Sequence[NightlyHunt]
 ) -> None:
     """Print a line for each configuration under each set of faults, and for each hunt."""
     for configuration in configurations:
@@ -138,30 +138,30 @@ def _print_night(
     sys.stdout.flush()
 
 
-def _build_night(
-    configurations: Sequence[NightConfiguration], hunts: Sequence[Hunt], shard: Shard, store: Path
-) -> Night:
-    """Build the campaign of the night's runs. Its hunts are campaigns of their own, and get the same name."""
+def _build_nightly(
+    configurations: Sequence[NightlyConfiguration], hunts: Sequence[Hunt], shard: Shard, store: Path
+) -> Nightly:
+    """Build the campaign of the nightly run's runs. Its hunts are campaigns of their own, and get the same name."""
     hunted = []
     for hunt in hunts:
         plan = hunt.describe_plan()
         combination = (describe_hunt_configuration(plan).key, name_faults(plan.nemesis))
         hunted.append((combination, plan.seed))
-    night = Night(configurations, shard)
-    night.choose_name(store, hunted)
+    nightly = Nightly(configurations, shard)
+    nightly.choose_name(store, hunted)
     for hunt in hunts:
-        hunt.night = night.night
-        hunt.provisional_codes = night.provisional_codes
-    return night
+        hunt.nightly = nightly.nightly
+        hunt.provisional_codes = nightly.provisional_codes
+    return nightly
 
 
-def _run_parts(parts: Sequence[_NightPart], args: argparse.Namespace) -> list[CampaignResult]:
+def _run_parts(parts: Sequence[_NightlyPart], args: argparse.Namespace) -> list[CampaignResult]:
     """Run the campaigns one after another, until one ends early."""
     results: list[CampaignResult] = []
     for part in parts:
         with open_workers(part.jobs, args.executor, part.plans) as workers:
             if not results:
-                # Write the manifests of the later parts now. If the night is killed, they then count as missing.
+                # Write the manifests of the later parts now. If the nightly run is killed, they then count as missing.
                 for later in parts[1:]:
                     announce(later.campaign, args.store)
             results.append(run_campaign(part.campaign, workers, args.store))
@@ -171,12 +171,12 @@ def _run_parts(parts: Sequence[_NightPart], args: argparse.Namespace) -> list[Ca
 
 
 def parse_configurations(
-    night: NightFile, directory: Path, words: Sequence[str], seed: int
+    nightly: NightlyFile, directory: Path, words: Sequence[str], seed: int
 ) -> list[WrittenConfiguration]:
     """Return each configuration under each set of faults, with the options of the command line.
 
     Args:
-        directory: Where the night's file is. The paths of plan files and of a system's file are relative to it.
+        directory: Where the nightly run's file is. The paths of plan files and of a system's file are relative to it.
         words: Further options of `splitbrain run`, for all configurations.
         seed: The first seed, unless a configuration or `words` sets one.
 
@@ -184,7 +184,7 @@ def parse_configurations(
         PlanError, UsageError: A field or an option is wrong.
     """
     configurations = []
-    for written in list_configurations(night, seed, lambda name: plan_arguments.read_plan_file(directory / name)):
+    for written in list_configurations(nightly, seed, lambda name: plan_arguments.read_plan_file(directory / name)):
         fields = written.fields
         if system_files.is_file(fields.get("system", "")):
             fields["system"] = allow_system_file(directory / fields["system"])

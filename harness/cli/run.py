@@ -119,13 +119,13 @@ def _require_writable(store: Path) -> None:
 
 
 def _run_seeds(plan: Plan, store: Path, args: argparse.Namespace) -> int:
-    """Make a night with one configuration, which must hold."""
-    from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
+    """Make a nightly run with one configuration, which must hold."""
+    from splitbrain.harness.campaigns.nightly.campaign import NightlyCase, NightlyConfiguration
     from splitbrain.harness.cli.many_runs import ManyRuns
     from splitbrain.harness.publishing import overview
 
-    case = NightCase(name=short_name(plan.system), plan=plan, expect="holds", base_image=args.base_image)
-    runs = ManyRuns([NightConfiguration(case, args.runs)], args)
+    case = NightlyCase(name=short_name(plan.system), plan=plan, expect="holds", base_image=args.base_image)
+    runs = ManyRuns([NightlyConfiguration(case, args.runs)], args)
     result, exit_code = runs.run()
     if args.keep:
         overview.prune(store, args.keep, find_marks(args.plan), runs.made)

@@ -70,12 +70,12 @@ def begin_run(test: Test, store: Path) -> Path:
     return run.path
 
 
-def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = True) -> KeptRun:
+def keep(finished: FinishedRun, store: Path, *, nightly: str = "", index: bool = True) -> KeptRun:
     """Write the verdict, reports and record of a run. After a write error, warn and still return the verdict.
 
     Args:
         finished: A run in a directory from `begin_run`, or in a scratch directory that still exists.
-        night: The date of the batch that the run belongs to.
+        nightly: The date of the batch that the run belongs to.
         index: Whether to add the record to the store's index. A campaign does that itself, in one process.
 
     Raises:
@@ -94,7 +94,7 @@ def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = T
     result, counterexample = write_result(run, finished.result)
     run.log("end")
     run.pack_history()
-    record = records.make_record(run, finished.plan, result, counterexample, night=night)
+    record = records.make_record(run, finished.plan, result, counterexample, nightly=nightly)
     if index:
         records.add_to_index(run, [record])
     failure = ""

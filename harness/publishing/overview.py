@@ -16,7 +16,7 @@ from splitbrain.base.errors import SplitbrainError, StoreError, UsageError, sugg
 
 PAGE: Final = "index.html"
 TITLE_END: Final = "· splitbrain</title>".encode()
-NIGHTS: Final = "nights"
+NIGHTLIES: Final = "nights"
 QUICK_INDEX_BYTES: Final = 200_000
 """The page of an index up to this size is written in a few hundredths of a second."""
 
@@ -51,7 +51,7 @@ def write_overview(store: Path, known: Path | None = None) -> Triage:
 
 def find_summary(store: Path) -> str:
     """Return the path of the last `splitbrain nightly` page, relative to the store; "" if there is none."""
-    page = f"{NIGHTS}/latest.html"
+    page = f"{NIGHTLIES}/latest.html"
     return page if (store / page).is_file() else ""
 
 

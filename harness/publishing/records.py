@@ -49,7 +49,7 @@ MEASURES: Final = {
 
 
 def update_record(run: Run, plan: Plan, result: Result, counterexample: Counterexample) -> None:
-    """Rewrite the record in the directory of a run that was checked again. It keeps its night, and what that expects.
+    """Rewrite the record in the directory of a run that was checked again. It keeps its nightly run, and what that expects.
 
     Nothing outside that directory is written, since the run may lie anywhere.
     """
@@ -57,7 +57,7 @@ def update_record(run: Run, plan: Plan, result: Result, counterexample: Countere
     if not earlier_records:
         return
     earlier = earlier_records[-1]
-    record = make_record(run, plan, result, counterexample, night=earlier.night)
+    record = make_record(run, plan, result, counterexample, nightly=earlier.nightly)
     record = msgspec.structs.replace(record, expect=earlier.expect, finds=earlier.finds)
     try:
         run.write(index.RECORD, record.to_line())
@@ -79,8 +79,8 @@ def add_to_index(run: Run, records: Sequence[Record]) -> bool:
     return True
 
 
-def make_record(run: Run, plan: Plan, result: Result, counterexample: Counterexample, *, night: str = "") -> Record:
-    """Build the record of a checked run. `night` is the date of the batch that it belongs to; "" for none."""
+def make_record(run: Run, plan: Plan, result: Result, counterexample: Counterexample, *, nightly: str = "") -> Record:
+    """Build the record of a checked run. `nightly` is the date of the batch that it belongs to; "" for none."""
     first_entry = run.first_log_entry()
     began_at = str(first_entry.get("at", ""))[: len("2025-01-31T23:59:59")]
     why_undecided = _explain_undecided(result)
@@ -98,7 +98,7 @@ def make_record(run: Run, plan: Plan, result: Result, counterexample: Counterexa
         symptoms=tuple(symptom.kind.name for symptom in result.symptoms),
         seed=plan.seed,
         decided=0 if why_undecided else 1,
-        night=night,
+        nightly=nightly,
         page=run.report_path.name if run.report_path.is_file() else "",
         versions=versions_of(first_entry, run.product()),
         operations=result.counts.operations,

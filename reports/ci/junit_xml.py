@@ -1,4 +1,4 @@
-"""Totals and serializes a JUnit suite, for the reports of both runs and nights."""
+"""Totals and serializes a JUnit suite, for the reports of both runs and nightly runs."""
 
 from __future__ import annotations
 

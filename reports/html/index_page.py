@@ -1,8 +1,8 @@
 """Renders `store/index.html`, the page of all runs in a store.
 
 What needs a look comes first, then trends, then a grid of configurations and faults, then a table. A row of the table
-is one configuration under one fault in one night, with links to its runs. The newest rows are plain HTML, so the page
-works without its script. The others are data that the script shows on request.
+is one configuration under one fault in one nightly run, with links to its runs. The newest rows are plain HTML, so the
+page works without its script. The others are data that the script shows on request.
 """
 
 from __future__ import annotations
@@ -21,19 +21,19 @@ from splitbrain.archive.triage import STATES, URGENT, Triage, TriagedFinding
 from splitbrain.base.words import format_count
 from splitbrain.reports.html.shell import embed_json, render_page
 from splitbrain.reports.html.svg import element, group
-from splitbrain.reports.night import count_failed_runs, find_longest_outage_s, format_frequency
+from splitbrain.reports.nightly import count_failed_runs, find_longest_outage_s, format_frequency
 from splitbrain.reports.text import SENTENCE_LIMIT, TITLE_LIMIT, sanitize
 
 NEEDS_MAX: Final = 4
 GRID_ROWS: Final = 40
 FIRST_ROWS: Final = 30
 WEEK: Final = 7
-MISSING_NIGHTS_MAX: Final = 5
-NIGHT_WIDTH: Final = 10
+MISSING_NIGHTLIES_MAX: Final = 5
+NIGHTLY_WIDTH: Final = 10
 CHART_HEIGHT: Final = 100
 """These two are in the coordinates of the charts."""
 CELL_HEIGHT: Final = 24
-"""This is in the coordinates of a cell of the grid, where a night is 5 wide."""
+"""This is in the coordinates of a cell of the grid, where a nightly run is 5 wide."""
 STATE_LABELS: Final[dict[str, str]] = {"valid": "Valid", **{state: state.capitalize() for state in STATES}}
 SIGNS: Final = {"new": "● ", "open": "○ ", "flaky": "◐ "}
 """In front of a cell's figure, so that its state does not depend on colour."""
@@ -47,19 +47,19 @@ def render_index(triage: Triage, *, store: str, summary: str = "") -> bytes:
     Args:
         triage: The store's runs and the states of their findings.
         store: The directory, as the commands on the page name it.
-        summary: The page of the last night, relative to the store; "" without one.
+        summary: The page of the last nightly run, relative to the store; "" without one.
     """
     grid = _RunGrid(triage)
     urgent = triage.of(*URGENT)
     rows = grid.list_table_rows()
-    days = {night: format_night(night) for night in sorted({row["night"] for row in rows})}
+    days = {nightly: format_nightly(nightly) for nightly in sorted({row["nightly"] for row in rows})}
     counts = Counter(row["state"] for row in rows)
     return render_page(
         "index.html",
         ["index"],
         runs=sum(record.runs for record in triage.records),
-        nights=triage.nights,
-        days=[format_night(night) for night in triage.nights],
+        nightlies=triage.nightlies,
+        days=[format_nightly(nightly) for nightly in triage.nightlies],
         urgent=len(urgent),
         needs=[describe_finding(finding) for finding in urgent[:NEEDS_MAX]],
         more=[describe_finding(finding) for finding in urgent[NEEDS_MAX:]],
@@ -88,7 +88,7 @@ def describe_finding(finding: TriagedFinding) -> dict[str, Any]:
         frequency = f"{finding.failed} of {finding.runs} runs"
     else:
         frequency = sanitize(finding.why, TITLE_LIMIT)
-    since = "since last night" if finding.state == "new" else f"since {format_night(finding.since)}"
+    since = "since last nightly run" if finding.state == "new" else f"since {format_nightly(finding.since)}"
     where = " · ".join(filter(None, (finding.configuration.key, finding.fault, frequency, since)))
     return {
         "id": finding.id,
@@ -111,32 +111,32 @@ def link_to_run(record: Record) -> str:
     return f"{quote(record.run)}/{quote(record.page, safe='#')}".lstrip("/")
 
 
-def format_night(night: str) -> str:
-    """Return "18 Dec", or "18 Dec 14:30" for a later night of the same date."""
-    pattern = "%d %b %H:%M" if "T" in night else "%d %b"
-    return datetime.fromisoformat(night).strftime(pattern).removeprefix("0")
+def format_nightly(nightly: str) -> str:
+    """Return "18 Dec", or "18 Dec 14:30" for a later nightly run of the same date."""
+    pattern = "%d %b %H:%M" if "T" in nightly else "%d %b"
+    return datetime.fromisoformat(nightly).strftime(pattern).removeprefix("0")
 
 
 def _describe_gaps(triage: Triage) -> Iterator[str]:
-    """Say which nights had no runs, and whether the newest one tested less."""
+    """Say which nightly runs had no runs, and whether the newest one tested less."""
     if triage.missing:
-        nights = ", ".join(format_night(night) for night in triage.missing[-MISSING_NIGHTS_MAX:])
-        if len(triage.missing) > MISSING_NIGHTS_MAX:
-            nights += " and before"
-        yield f"No runs on {nights}."
+        nightlies = ", ".join(format_nightly(nightly) for nightly in triage.missing[-MISSING_NIGHTLIES_MAX:])
+        if len(triage.missing) > MISSING_NIGHTLIES_MAX:
+            nightlies += " and before"
+        yield f"No runs on {nightlies}."
     if triage.dropped:
         configuration, fault = triage.dropped[0]
         dropped = f"{configuration} under {fault}"
         if len(triage.dropped) > 1:
             dropped += f" and {format_count(len(triage.dropped) - 1, 'other combination')}"
-        yield f"The newest night tested less than the one before: {dropped} did not run."
+        yield f"The newest nightly run tested less than the one before: {dropped} did not run."
 
 
 class _RunGrid:
-    """The runs of the recent nights.
+    """The runs of the recent nightly runs.
 
     Attributes:
-        cells: For each combination, its runs by night.
+        cells: For each combination, its runs by nightly run.
         faults: The columns of the grid. Those that most configurations had come first.
         configurations: Its rows. Those with the most urgent state come first.
     """
@@ -148,18 +148,20 @@ class _RunGrid:
         }
         self.cells: dict[Combination, dict[str, list[Record]]] = {}
         for record in triage.records:
-            nights = self.cells.setdefault(record.combination, {})
-            nights.setdefault(record.date, []).append(record)
+            nightlies = self.cells.setdefault(record.combination, {})
+            nightlies.setdefault(record.date, []).append(record)
 
         fault_counts = Counter(fault for _, fault in self.cells)
         self.faults = sorted(fault_counts, key=lambda fault: (-fault_counts[fault], fault))
         ranks: dict[str, list[int]] = {}
-        for (configuration, _), nights in self.cells.items():
-            ranks.setdefault(configuration, []).extend(_rank(self.find_state(records)) for records in nights.values())
+        for (configuration, _), nightlies in self.cells.items():
+            ranks.setdefault(configuration, []).extend(
+                _rank(self.find_state(records)) for records in nightlies.values()
+            )
         self.configurations = sorted(ranks, key=lambda name: (min(ranks[name]), name))
 
     def find_state(self, records: Sequence[Record]) -> str:
-        """Return the state of the most urgent finding of a night's runs."""
+        """Return the state of the most urgent finding of a nightly run's runs."""
         states = []
         for record in records:
             states += [self._find_anomaly_state(record, seen.anomaly) for seen in record.findings if seen.failed]
@@ -174,22 +176,22 @@ class _RunGrid:
         return finding.state
 
     def list_table_rows(self) -> list[dict[str, Any]]:
-        """Return a row for each combination and night: the newest night first, and within it the most urgent."""
+        """Return a row for each combination and nightly run: the newest nightly run first, and within it the most urgent."""
         rows = [*self._make_table_rows(self.triage.records), *self._make_table_rows(self.triage.older)]
         rows.sort(key=lambda row: (_rank(row["state"]), row["where"], row["fault"]))
-        rows.sort(key=lambda row: row["night"], reverse=True)
+        rows.sort(key=lambda row: row["nightly"], reverse=True)
         return rows
 
     def _make_table_rows(self, all_records: Iterable[Record]) -> Iterator[dict[str, Any]]:
         grouped: dict[tuple[str, str, str], list[Record]] = {}
         for record in all_records:
             grouped.setdefault((*record.combination, record.date), []).append(record)
-        for (configuration, fault, night), records in grouped.items():
+        for (configuration, fault, nightly), records in grouped.items():
             worst = min(records, key=lambda record: (not record.findings, record.outcome in DECIDED))
             failed_first = sorted(records, key=lambda record: not record.findings)
             outage_s = find_longest_outage_s(records)
             yield {
-                "night": night,
+                "nightly": nightly,
                 "where": sanitize(configuration),
                 "fault": sanitize(fault, limit=100),
                 "state": self.find_state(records),
@@ -206,26 +208,26 @@ class _RunGrid:
         ]
 
     def _describe_cell(self, configuration: str, fault: str) -> dict[str, Any] | None:
-        nights = self.cells.get((configuration, fault))
-        if nights is None:
+        nightlies = self.cells.get((configuration, fault))
+        if nightlies is None:
             return None
-        state = self.find_state(nights[max(nights)])
-        last_week = [record for night in self.triage.nights[-WEEK:] for record in nights.get(night, ())]
+        state = self.find_state(nightlies[max(nightlies)])
+        last_week = [record for nightly in self.triage.nightlies[-WEEK:] for record in nightlies.get(nightly, ())]
         failed = count_failed_runs(last_week)
         runs = sum(record.runs for record in last_week)
         return {
             "state": state,
-            "bars": self._draw_cell(nights),
+            "bars": self._draw_cell(nightlies),
             "figure": f"{SIGNS.get(state, '')}{failed}/{runs}" if failed else "",
-            "title": f"{failed} of {format_count(runs, 'run')} failed in the last {WEEK} nights",
+            "title": f"{failed} of {format_count(runs, 'run')} failed in the last {WEEK} nightly runs",
             "fault": fault,
         }
 
-    def _draw_cell(self, nights: dict[str, list[Record]]) -> Markup:
-        """Draw a bar for each night. All bars of one state share a path, which keeps the page small."""
+    def _draw_cell(self, nightlies: dict[str, list[Record]]) -> Markup:
+        """Draw a bar for each nightly run. All bars of one state share a path, which keeps the page small."""
         paths: dict[str, str] = {}
-        for place, night in enumerate(self.triage.nights):
-            if records := nights.get(night):
+        for place, nightly in enumerate(self.triage.nightlies):
+            if records := nightlies.get(nightly):
                 state = self.find_state(records)
                 height = _measure_bar(state, records)
                 paths[state] = paths.get(state, "") + f"M{5 * place} {CELL_HEIGHT - height}h4v{height}h-4z"
@@ -233,7 +235,7 @@ class _RunGrid:
 
 
 def _measure_bar(state: str, records: Sequence[Record]) -> int:
-    """Return the height of a night's bar. For a finding, it shows the share of runs that failed."""
+    """Return the height of a nightly run's bar. For a finding, it shows the share of runs that failed."""
     if state == "valid":
         return 2
     if state == "untested":
@@ -261,17 +263,17 @@ def _choose_sign(record: Record) -> str:
 
 
 def _draw_violations(grid: _RunGrid) -> Markup:
-    """Draw a bar per night for the runs that failed, with known findings at the bottom and new ones on top."""
-    failed_by_night = {night: Counter[str]() for night in grid.triage.nights}
-    for nights in grid.cells.values():
-        for night, records in nights.items():
+    """Draw a bar per nightly run for the runs that failed, with known findings at the bottom and new ones on top."""
+    failed_by_nightly = {nightly: Counter[str]() for nightly in grid.triage.nightlies}
+    for nightlies in grid.cells.values():
+        for nightly, records in nightlies.items():
             state = grid.find_state(records)
             if state != "untested":
-                failed_by_night[night][state] += count_failed_runs(records)
-    largest = max((failed.total() for failed in failed_by_night.values()), default=0) or 1
+                failed_by_nightly[nightly][state] += count_failed_runs(records)
+    largest = max((failed.total() for failed in failed_by_nightly.values()), default=0) or 1
 
     bars = []
-    for place, failed in enumerate(failed_by_night.values()):
+    for place, failed in enumerate(failed_by_nightly.values()):
         top = float(CHART_HEIGHT)
         for state in ("known", "resolved", "flaky", "open", "new"):
             if not failed[state]:
@@ -282,24 +284,24 @@ def _draw_violations(grid: _RunGrid) -> Markup:
                 "rect",
                 element("title", f"{failed[state]} {state}"),
                 class_=f"k-{state}",
-                x=NIGHT_WIDTH * place + 1,
+                x=NIGHTLY_WIDTH * place + 1,
                 y=round(top, 1),
-                width=NIGHT_WIDTH - 2,
+                width=NIGHTLY_WIDTH - 2,
                 height=round(height, 1),
             )
             bars.append(bar)
-    return _make_chart(bars, len(failed_by_night), str(largest))
+    return _make_chart(bars, len(failed_by_nightly), str(largest))
 
 
 def _draw_outages(triage: Triage) -> Markup:
-    """Draw the median and the 95th percentile of the runs' time without service, over the nights."""
-    outages_by_night: dict[str, list[float]] = {night: [] for night in triage.nights}
+    """Draw the median and the 95th percentile of the runs' time without service, over the nightly runs."""
+    outages_by_nightly: dict[str, list[float]] = {nightly: [] for nightly in triage.nightlies}
     for record in triage.records:
         if record.unavailable_s is not None:
-            outages_by_night[record.date].append(record.unavailable_s)
-    medians = {}  # by the place of the night
+            outages_by_nightly[record.date].append(record.unavailable_s)
+    medians = {}  # by the place of the nightly run
     percentiles = {}
-    for place, outages_s in enumerate(outages_by_night.values()):
+    for place, outages_s in enumerate(outages_by_nightly.values()):
         if outages_s:
             medians[place] = median(outages_s)
             percentiles[place] = sorted(outages_s)[int(0.95 * (len(outages_s) - 1))]
@@ -307,13 +309,13 @@ def _draw_outages(triage: Triage) -> Markup:
         return Markup("")
     largest_s = max(percentiles.values()) or 1
     lines = [_draw_trend(percentiles, largest_s, "trend slow"), _draw_trend(medians, largest_s, "trend half")]
-    return _make_chart(lines, len(outages_by_night), f"{largest_s:.2g} s")
+    return _make_chart(lines, len(outages_by_nightly), f"{largest_s:.2g} s")
 
 
 def _draw_trend(values: dict[int, float], largest: float, css_class: str) -> Markup:
     points = []
     for place, value in values.items():
-        x = NIGHT_WIDTH * place + NIGHT_WIDTH / 2
+        x = NIGHTLY_WIDTH * place + NIGHTLY_WIDTH / 2
         y = round(CHART_HEIGHT - CHART_HEIGHT * value / largest, 1)
         points.append(f"{x:g} {y:g}")
     path = "M" + "L".join(points)
@@ -322,7 +324,7 @@ def _draw_trend(values: dict[int, float], largest: float, css_class: str) -> Mar
     return element("path", d=path, class_=css_class, vector_effect="non-scaling-stroke")
 
 
-def _make_chart(parts: Sequence[Markup], night_count: int, top_label: str) -> Markup:
-    view_box = f"0 0 {NIGHT_WIDTH * max(night_count, 1)} {CHART_HEIGHT}"
+def _make_chart(parts: Sequence[Markup], nightly_count: int, top_label: str) -> Markup:
+    view_box = f"0 0 {NIGHTLY_WIDTH * max(nightly_count, 1)} {CHART_HEIGHT}"
     drawing = element("svg", group(parts), viewBox=view_box, preserveAspectRatio="none", aria_hidden="true")
     return Markup('<span class="largest">{}</span>{}').format(top_label, drawing)

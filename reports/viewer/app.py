@@ -63,7 +63,7 @@ class RunsScreen(TabScreen):
     FILTERS = (
         ("is:new|flaky", "state"),
         ("fault:kill  seed:7", "fault type, seed"),
-        ("night:12-18", "date"),
+        ("nightly:12-18", "date"),
         ("lease", "any other word, anywhere"),
     )
 

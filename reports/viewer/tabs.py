@@ -19,7 +19,7 @@ from splitbrain.base.words import format_count, format_number
 from splitbrain.reports.counterexample.calls import ClientCall, describe_call, label_call, read_call
 from splitbrain.reports.counterexample.logs import LINES_MAX
 from splitbrain.reports.counterexample.structure import LogLine
-from splitbrain.reports.html.index_page import format_night
+from splitbrain.reports.html.index_page import format_nightly
 from splitbrain.reports.html.page import list_settings
 from splitbrain.reports.strength import list_blind_spots, list_shown
 from splitbrain.reports.summary import ROW_GLYPHS, format_fault_name, summarize_verdict
@@ -138,7 +138,7 @@ def _format_time(time_ns: int | None) -> str:
 
 
 def list_runs(triage: Triage) -> tuple[Tab, list[Record]]:
-    """List a store's runs, the newest night first and its most urgent runs on top. Also return each item's record."""
+    """List a store's runs, the newest nightly run first and its most urgent runs on top. Also return each item's record."""
     findings = {(finding.configuration.key, finding.fault, finding.anomaly): finding for finding in triage.findings}
     by_urgency = (*STATES, "valid")
 
@@ -156,14 +156,14 @@ def list_runs(triage: Triage) -> tuple[Tab, list[Record]]:
 
     records = sorted((*triage.older, *triage.records), key=sort_key, reverse=True)
     items = [_make_run_item(record, find_state(record)) for record in records]
-    heading = f"{'state':<10}{'night':<14}{'found':<36}{'fault':<11}configuration"
+    heading = f"{'state':<10}{'nightly':<14}{'found':<36}{'fault':<11}configuration"
     return _make_tab(items, heading), records
 
 
 def _make_run_item(record: Record, state: str) -> Item:
     configuration, fault = record.combination
-    night = format_night(record.date)
-    text = f"{state:<8}  {night:<12}  {set_cell_size(record.headline, 34)}  {fault:<9}  {configuration}"
+    nightly = format_nightly(record.date)
+    text = f"{state:<8}  {nightly:<12}  {set_cell_size(record.headline, 34)}  {fault:<9}  {configuration}"
     seed = f"{record.runs} × {record.kind}" if record.seed is None else f"seed {record.seed}"
     details = [record.headline, f"{configuration}, {fault}, {seed}"]
     if record.reason:
@@ -175,7 +175,7 @@ def _make_run_item(record: Record, state: str) -> Item:
         "is": state,
         "fault": fault,
         "seed": str(record.seed),
-        "night": record.date,
+        "nightly": record.date,
         "": f"{text} {record.headline}",  # the line has only the start of the headline
     }
     return Item(text, style=_STATE_STYLES.get(state, ""), details=details, fields=fields)

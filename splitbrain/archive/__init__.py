@@ -7,10 +7,10 @@
 | `index.py` | `store/index.jsonl`, a line per run, and how it is rebuilt from the run directories |
 | `triage.py` | which findings are new, open, flaky, known, resolved or untested |
 | `pruning.py` | which runs are removed to keep a store small |
-| `merging.py` | how the stores of several CI jobs become one night |
+| `merging.py` | how the stores of several CI jobs become one nightly run |
 | `manifests.py` | what a campaign plans, written before it starts |
 | `jobs.py` | what the store of one job holds, and which jobs earlier summaries counted |
-| `evidence.py` | the evidence that a clean night needs, and the gaps in it |
+| `evidence.py` | the evidence that a clean nightly run needs, and the gaps in it |
 | `marks.py` | `known.toml`: findings that somebody marked as known |
 | `trust.py` | which commands the user has run, so that a stranger's stored run starts no others |
 """

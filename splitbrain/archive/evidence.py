@@ -1,9 +1,9 @@
-"""The evidence that the claim "this night is clean" needs, compared with what was recorded.
+"""The evidence that the claim "this nightly run is clean" needs, compared with what was recorded.
 
-    gaps = find_gaps(NightEvidence(jobs))
+    gaps = find_gaps(NightlyEvidence(jobs))
 
-`NEEDS` lists the evidence. Each need yields a `NightGap` for what is missing, and a night with a gap is not clean.
-What the runs found, and whether they prove anything, is for `triage.py`.
+`NEEDS` lists the evidence. Each need yields a `NightlyGap` for what is missing, and a nightly run with a gap is not
+clean. What the runs found, and whether they prove anything, is for `triage.py`.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ _CHUNK: Final = 1 << 20
 
 
 @dataclass(frozen=True)
-class NightGap:
-    """Evidence that a night lacks.
+class NightlyGap:
+    """Evidence that a nightly run lacks.
 
     Attributes:
         state: What is wrong with the subject.
@@ -56,13 +56,13 @@ class NightGap:
 
 
 @dataclass(frozen=True)
-class NightEvidence:
-    """What was recorded for a night, and what was expected of it.
+class NightlyEvidence:
+    """What was recorded for a nightly run, and what was expected of it.
 
     Attributes:
         jobs: The jobs that count for it.
         stale: Why each of the other jobs does not, by name.
-        absent: The jobs of the night before that are gone.
+        absent: The jobs of the nightly run before that are gone.
         expected_jobs: How many jobs the user has announced; 0 if they have not.
         is_one_shard: Whether the claim is about a single shard, and not about its whole campaign.
         excuses_findings: Whether the user lets some findings pass, so that a shard's exit code 1 decides nothing.
@@ -89,7 +89,7 @@ class _ShardAttempt(NamedTuple):
         return f"job {self.job.name}"
 
 
-def _find_campaigns(evidence: NightEvidence) -> list[list[_ShardAttempt]]:
+def _find_campaigns(evidence: NightlyEvidence) -> list[list[_ShardAttempt]]:
     """For each campaign that no later one replaces, list the last attempt at each of its shards."""
     attempts = [_ShardAttempt(job, manifest) for job in evidence.jobs for manifest in job.manifests.values()]
     last: dict[tuple[str, int], dict[int, _ShardAttempt]] = {}
@@ -117,26 +117,26 @@ def _replaces(later: Sequence[_ShardAttempt], earlier: Sequence[_ShardAttempt]) 
     return new.campaign == old.campaign or (new.series == old.series and has_same_stores)
 
 
-def _need_every_job(evidence: NightEvidence) -> Iterator[NightGap]:
+def _need_every_job(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
     for absent in evidence.absent:
         tested = name_some(sorted(absent.combinations), NAMED_MAX)
         advice = "If you removed it, give the number of jobs with --expect-jobs."
-        yield NightGap("missing", f"job {absent.name}", f"Earlier nights had it test {tested}. {advice}")
+        yield NightlyGap("missing", f"job {absent.name}", f"Earlier nightly runs had it test {tested}. {advice}")
     for job in evidence.jobs:
         if not job.directories:
-            yield NightGap("missing", f"job {job.name}", "Its store holds no run.", job=job.name)
+            yield NightlyGap("missing", f"job {job.name}", "Its store holds no run.", job=job.name)
     names = [*(job.name for job in evidence.jobs), *evidence.stale]
     if len(names) < evidence.expected_jobs:
         detail = f"Only {len(names)} of {evidence.expected_jobs} jobs left a store: {name_some(names, NAMED_MAX)}."
-        yield NightGap("missing", "a job", detail)
+        yield NightlyGap("missing", "a job", detail)
 
 
-def _need_fresh_jobs(evidence: NightEvidence) -> Iterator[NightGap]:
+def _need_fresh_jobs(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
     for name, reason in evidence.stale.items():
-        yield NightGap("stale", f"job {name}", reason, job=name)
+        yield NightlyGap("stale", f"job {name}", reason, job=name)
 
 
-def _need_every_shard(evidence: NightEvidence) -> Iterator[NightGap]:
+def _need_every_shard(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
     if evidence.is_one_shard:
         return
     for shards in _find_campaigns(evidence):
@@ -145,29 +145,29 @@ def _need_every_shard(evidence: NightEvidence) -> Iterator[NightGap]:
         missing = (number for number in range(1, count + 1) if number not in numbers)
         for number in islice(missing, NAMED_MAX):
             detail = f"It did not run, or with other plans or seeds. {len(numbers)} of {count} shards are here."
-            yield NightGap("missing", f"shard {number}/{count}", detail)
+            yield NightlyGap("missing", f"shard {number}/{count}", detail)
 
 
-def _need_every_plan(evidence: NightEvidence) -> Iterator[NightGap]:
+def _need_every_plan(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
     for job in evidence.jobs:
-        planned = {manifest.night for manifest in job.manifests.values()}
-        if any(record.night and record.night not in planned for record in job.records):
+        planned = {manifest.nightly for manifest in job.manifests.values()}
+        if any(record.nightly and record.nightly not in planned for record in job.records):
             detail = "Without its manifest, nothing says that all its runs are here."
-            yield NightGap("missing", f"the plan of job {job.name}", detail, job=job.name)
+            yield NightlyGap("missing", f"the plan of job {job.name}", detail, job=job.name)
 
 
-def _need_every_shard_to_pass(evidence: NightEvidence) -> Iterator[NightGap]:
+def _need_every_shard_to_pass(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
     for shards in _find_campaigns(evidence):
         for shard in shards:
             job, manifest = shard
             if not manifest.is_complete:
                 detail = "It was interrupted or killed, it failed, or it is still running."
-                yield NightGap("unfinished", shard.name, detail + _describe_unmade(job, manifest), job=job.name)
+                yield NightlyGap("unfinished", shard.name, detail + _describe_unmade(job, manifest), job=job.name)
             code = _count_code(manifest, excuses_findings=evidence.excuses_findings)
             # What an unfinished shard left undecided needs no second gap.
             if code != 0 and (manifest.is_complete or code != 2):
                 detail = f"It {MEANINGS[code]}, and exited with {manifest.exit_code}."
-                yield NightGap("failed", shard.name, detail, job=job.name, exit_code=code)
+                yield NightlyGap("failed", shard.name, detail, job=job.name, exit_code=code)
 
 
 def _count_code(manifest: Manifest, *, excuses_findings: bool) -> Literal[0, 1, 2, 255]:
@@ -187,7 +187,7 @@ def _count_code(manifest: Manifest, *, excuses_findings: bool) -> Literal[0, 1, 
     return 0
 
 
-def _need_every_run_that_was_made(evidence: NightEvidence) -> Iterator[NightGap]:
+def _need_every_run_that_was_made(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
     for job in evidence.jobs:
         directories = job.directories
         for manifest in job.manifests.values():
@@ -196,12 +196,12 @@ def _need_every_run_that_was_made(evidence: NightEvidence) -> Iterator[NightGap]
             for run in manifest.made:
                 if run not in directories:
                     detail = f"The job made it, but it is gone.{_describe_unmade(job, manifest)}"
-                    yield NightGap("missing", f"run {job.store / run}", detail, job=job.name)
+                    yield NightlyGap("missing", f"run {job.store / run}", detail, job=job.name)
 
 
 def _describe_unmade(job: Job, manifest: Manifest) -> str:
     """Name the planned runs that have no result, in a sentence that begins with a blank; "" if there are none."""
-    records = [record for record in job.records if record.night == manifest.night]
+    records = [record for record in job.records if record.nightly == manifest.nightly]
     made = Counter((", ".join(record.combination), record.seed) for record in records)
     unmade = Counter[tuple[str, int | None]](manifest.planned) - made
     if not unmade:
@@ -210,22 +210,22 @@ def _describe_unmade(job: Job, manifest: Manifest) -> str:
     return f" No result for {unmade.total()} of {len(manifest.planned)} planned runs: {names}."
 
 
-def _need_a_record_of_every_run(evidence: NightEvidence) -> Iterator[NightGap]:
+def _need_a_record_of_every_run(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
     for job in evidence.jobs:
         for directory in job.unreadable:
             run = Run(job.store / directory)
             if is_manifest_directory(directory):
                 detail = f"{run.path} holds no readable manifest."
-                yield NightGap("damaged", f"the plan of job {job.name}", detail, job=job.name)
+                yield NightlyGap("damaged", f"the plan of job {job.name}", detail, job=job.name)
             elif _needs_no_record(job, directory):
                 continue
             elif (run.path / RECORD).exists() or run.read_optional("verdict.json"):
-                yield NightGap(
+                yield NightlyGap(
                     "damaged", f"run {run.path}", f"Its {RECORD} is missing or cannot be read.", job=job.name
                 )
             else:
                 detail = "It has no verdict: it was killed, or it is still running."
-                yield NightGap("unfinished", f"run {run.path}", detail, job=job.name)
+                yield NightlyGap("unfinished", f"run {run.path}", detail, job=job.name)
 
 
 def _needs_no_record(job: Job, directory: str) -> bool:
@@ -250,7 +250,7 @@ def _strip_random_id(directory: str) -> str:
     return directory[: -len("-f91103")]
 
 
-def _need_intact_runs(evidence: NightEvidence) -> Iterator[NightGap]:
+def _need_intact_runs(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
     for job in evidence.jobs:
         by_run: dict[str, list[Record]] = {}
         for record in job.records:
@@ -260,10 +260,10 @@ def _need_intact_runs(evidence: NightEvidence) -> Iterator[NightGap]:
             try:
                 unfinished = _explain_unfinished(run, records)
             except UsageError as error:
-                yield NightGap("damaged", f"run {run.path}", str(error).removeprefix(f"{run.path}/"), job=job.name)
+                yield NightlyGap("damaged", f"run {run.path}", str(error).removeprefix(f"{run.path}/"), job=job.name)
                 continue
             if unfinished:
-                yield NightGap("unfinished", f"run {run.path}", unfinished, job=job.name)
+                yield NightlyGap("unfinished", f"run {run.path}", unfinished, job=job.name)
 
 
 def _explain_unfinished(run: Run, records: Sequence[Record]) -> str:
@@ -309,7 +309,7 @@ def _read_history(run: Run) -> None:
         raise UsageError("Its history is missing or cannot be read.")
 
 
-NEEDS: Final[tuple[Callable[[NightEvidence], Iterator[NightGap]], ...]] = (
+NEEDS: Final[tuple[Callable[[NightlyEvidence], Iterator[NightlyGap]], ...]] = (
     _need_every_job,
     _need_fresh_jobs,
     _need_every_shard,
@@ -321,6 +321,6 @@ NEEDS: Final[tuple[Callable[[NightEvidence], Iterator[NightGap]], ...]] = (
 )
 
 
-def find_gaps(evidence: NightEvidence) -> list[NightGap]:
-    """Find everything that a clean night needs and this one lacks; jobs come before runs."""
+def find_gaps(evidence: NightlyEvidence) -> list[NightlyGap]:
+    """Find everything that a clean nightly run needs and this one lacks; jobs come before runs."""
     return [gap for need in NEEDS for gap in need(evidence)]

@@ -34,7 +34,7 @@ from splitbrain.base.redaction import redact_file
 
 INDEX: Final = "index.jsonl"
 RECORD: Final = "record.jsonl"
-_NIGHT: Final = re.compile(r"\d{4}-\d\d-\d\d(T\d{6})?", re.ASCII)
+_NIGHTLY: Final = re.compile(r"\d{4}-\d\d-\d\d(T\d{6})?", re.ASCII)
 _INDEX_BYTES_MAX: Final = 512 << 20
 _DECODER: Final = msgspec.json.Decoder(Record)
 
@@ -211,8 +211,8 @@ def _decode(content: bytes) -> Iterator[Record]:
         with contextlib.suppress(msgspec.MsgspecError, ValueError, RecursionError):
             record = _DECODER.decode(line)
             date.fromisoformat(day_of(record.date))  # raises for a day that does not exist
-            # The night becomes a file name, and times are compared with the clock.
-            if _NIGHT.fullmatch(record.date) and datetime.fromisoformat(record.at).tzinfo:
+            # The nightly run becomes a file name, and times are compared with the clock.
+            if _NIGHTLY.fullmatch(record.date) and datetime.fromisoformat(record.at).tzinfo:
                 yield record
 
 

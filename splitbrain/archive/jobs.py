@@ -1,4 +1,4 @@
-"""What the store of one CI job holds, and which jobs earlier summaries counted (`nights/summaries.jsonl`)."""
+"""What the store of one CI job holds, and which jobs earlier summaries counted (`nightlies/summaries.jsonl`)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _LONGEST_S: Final = 7 * 86_400
 
 @dataclass
 class Job:
-    """What one job left for one night. Directories are named `<family>/<run>`.
+    """What one job left for one nightly run. Directories are named `<family>/<run>`.
 
     Attributes:
         store: The job's store.
@@ -120,7 +120,7 @@ class CountedJob(msgspec.Struct, frozen=True, kw_only=True):
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
     """One call of `splitbrain runs summary`. Its `jobs` include expected jobs that are missing."""
 
-    night: str
+    nightly: str
     at: Annotated[datetime, msgspec.Meta(tz=True)]
     pipeline: str
     jobs: tuple[CountedJob, ...]

@@ -25,8 +25,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         series: Equal for campaigns of which a later one replaces an earlier one.
         began: With microseconds, to order attempts whose directories are named after the same second.
         number, count: As in --shard.
-        night: The night of its runs; "" unless it is one.
-        planned: For a night: the combination and the seed of each run.
+        nightly: The nightly run of its runs; "" unless it is one.
+        planned: For a nightly run: the combination and the seed of each run.
         directory: The campaign's own directory in the store; "" without one.
         provisional_codes: The exit codes that the summary decides anew, from the runs of all shards.
         made: The directories to which it gave a record.
@@ -40,7 +40,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     began: Annotated[datetime, msgspec.Meta(tz=True)]
     number: int
     count: Annotated[int, msgspec.Meta(ge=1)]
-    night: str = ""
+    nightly: str = ""
     planned: tuple[tuple[str, int], ...] = ()
     directory: str = ""
     provisional_codes: tuple[int, ...] = ()

@@ -1,7 +1,7 @@
 """Copies the runs of several stores into one, so that the jobs of a CI pipeline get one summary.
 
-A job's store may be used night after night, and a summary may be repeated. So this module decides which directories of
-each job belong to the night, and which jobs are stale or absent. `evidence.py` checks the result.
+A job's store may be used nightly run after nightly run, and a summary may be repeated. So this module decides which
+directories of each job belong to the nightly run, and which jobs are stale or absent. `evidence.py` checks the result.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.archive import index
-from splitbrain.archive.evidence import NightEvidence, NightGap, find_gaps
+from splitbrain.archive.evidence import NightlyEvidence, NightlyGap, find_gaps
 from splitbrain.archive.jobs import (
     CountedJob,
     Job,
@@ -27,22 +27,22 @@ from splitbrain.archive.jobs import (
 )
 from splitbrain.archive.manifests import is_manifest_directory
 from splitbrain.archive.marks import KnownFinding
-from splitbrain.archive.record import BETWEEN_NIGHTS, Record, day_of, name_night
+from splitbrain.archive.record import BETWEEN_NIGHTLIES, Record, day_of, name_nightly
 from splitbrain.archive.store import Run
 from splitbrain.base import clock
 from splitbrain.base.errors import StoreError, UsageError
 
 
 @dataclass(frozen=True)
-class MergedNight:
-    """A night in a store: its name, the records of the runs that were copied, and the evidence that it lacks."""
+class MergedNightly:
+    """A nightly run in a store: its name, the records of the runs that were copied, and the evidence that it lacks."""
 
-    night: str
+    nightly: str
     records: list[Record]
-    gaps: list[NightGap]
+    gaps: list[NightlyGap]
 
 
-def merge_night(
+def merge_nightly(
     store: Path,
     sources: Sequence[Path],
     *,
@@ -50,16 +50,17 @@ def merge_night(
     expected_jobs: int = 0,
     marks: Sequence[KnownFinding] = (),
     only_new_fails: bool = False,
-) -> MergedNight:
-    """Copy the checked runs of the sources into a store as one night.
+) -> MergedNightly:
+    """Copy the checked runs of the sources into a store as one nightly run.
 
     Args:
-        store: Has the earlier nights.
-        sources: The store of each job. Where one is used night after night, only its newest night counts.
-        pipeline: Equal for all attempts at one night, if the CI service says so.
-        expected_jobs: How many jobs there should be; 0 for as many as in the night before.
+        store: Has the earlier nightly runs.
+        sources: The store of each job. Where one is used nightly run after nightly run, only its newest nightly run
+            counts.
+        pipeline: Equal for all attempts at one nightly run, if the CI service says so.
+        expected_jobs: How many jobs there should be; 0 for as many as in the nightly run before.
         marks: The findings that are known.
-        only_new_fails: Whether findings of earlier nights pass.
+        only_new_fails: Whether findings of earlier nightly runs pass.
 
     Raises:
         UsageError: The sources hold nothing at all, or one of them is `store`.
@@ -74,24 +75,24 @@ def merge_night(
             f"There is no checked run in {', '.join(map(str, sources))}. Name the stores that the jobs wrote."
         )
 
-    # A job is fresh if it has something that no summary has counted, and stale if it belongs to an earlier night.
+    # A job is fresh if it has something that no summary has counted, and stale if it belongs to an earlier nightly run.
     fresh = [job for job in all_jobs if job.directories - counted.keys()]
     stale = _find_stale(all_jobs, fresh, counted, summaries, pipeline)
     jobs = [job for job in all_jobs if job.name not in stale]
     arrived = [job for job in fresh if job.name not in stale]
     if arrived:
-        attempts = [summary.night for summary in summaries if pipeline and summary.pipeline == pipeline]
-        night = _name_night(arrived, earlier, attempts)
+        attempts = [summary.nightly for summary in summaries if pipeline and summary.pipeline == pipeline]
+        nightly = _name_nightly(arrived, earlier, attempts)
     else:  # the summary is being repeated
         directories = {directory for job in all_jobs for directory in job.directories}
-        night = max(counted[directory] for directory in directories if directory in counted)
-    records = _copy_runs(store, jobs, night)
+        nightly = max(counted[directory] for directory in directories if directory in counted)
+    records = _copy_runs(store, jobs, nightly)
 
     absent = []
     if not expected_jobs:
-        absent = _find_absent(all_jobs, [summary for summary in summaries if summary.night != night])
+        absent = _find_absent(all_jobs, [summary for summary in summaries if summary.nightly != nightly])
     findings = {(*record.combination, found.anomaly) for record in records for found in record.findings}
-    evidence = NightEvidence(
+    evidence = NightlyEvidence(
         jobs,
         stale=stale,
         absent=absent,
@@ -102,20 +103,20 @@ def merge_night(
     if jobs:
         remembered = [_make_counted_job(job, gaps, is_stale=job.name in stale) for job in all_jobs]
         remembered += [CountedJob(name=job.name, combinations=job.combinations, shards=job.shards) for job in absent]
-        summary = Summary(night=night, at=clock.utc_now(), pipeline=pipeline, jobs=tuple(remembered))
+        summary = Summary(nightly=nightly, at=clock.utc_now(), pipeline=pipeline, jobs=tuple(remembered))
         write_summaries(store, [*summaries, summary])
-    return MergedNight(night=night, records=records, gaps=gaps)
+    return MergedNightly(nightly=nightly, records=records, gaps=gaps)
 
 
 def _collect_counted_directories(records: Sequence[Record], summaries: Sequence[Summary]) -> dict[str, str]:
-    """Map each directory that a store has counted already to its night."""
-    nights: dict[str, str] = {}
+    """Map each directory that a store has counted already to its nightly run."""
+    nightlies: dict[str, str] = {}
     for summary in summaries:
         for job in summary.jobs:
-            nights |= dict.fromkeys(job.unindexed, summary.night)
+            nightlies |= dict.fromkeys(job.unindexed, summary.nightly)
     for record in records:
-        nights[record.run] = record.date
-    return nights
+        nightlies[record.run] = record.date
+    return nightlies
 
 
 def _read_newest(source: Path, store: Path, counted: Mapping[str, str]) -> Job:
@@ -126,8 +127,8 @@ def _read_newest(source: Path, store: Path, counted: Mapping[str, str]) -> Job:
     new_directories = [directory for directory in directories if directory not in counted]
     old_directories = [directory for directory in directories if directory in counted]
     if old_directories and not new_directories:
-        last_night = max(counted[directory] for directory in old_directories)
-        return read_job(source, [directory for directory in old_directories if counted[directory] == last_night])
+        last_nightly = max(counted[directory] for directory in old_directories)
+        return read_job(source, [directory for directory in old_directories if counted[directory] == last_nightly])
     job = read_job(source, new_directories)
     if job.directories:
         _add_unfinished_campaigns(job, old_directories)
@@ -137,12 +138,14 @@ def _read_newest(source: Path, store: Path, counted: Mapping[str, str]) -> Job:
 
 def _add_unfinished_campaigns(job: Job, counted: Sequence[str]) -> None:
     """Add the manifests and earlier runs of campaigns that were still running at the last summary."""
-    nights_with_manifest = {manifest.night for manifest in job.manifests.values()}
-    nights = {record.night for record in job.records if record.night} - nights_with_manifest
-    if nights:
+    nightlies_with_manifest = {manifest.nightly for manifest in job.manifests.values()}
+    nightlies = {record.nightly for record in job.records if record.nightly} - nightlies_with_manifest
+    if nightlies:
         before = read_job(job.store, counted)
-        job.manifests |= {name: manifest for name, manifest in before.manifests.items() if manifest.night in nights}
-        job.records += [record for record in before.records if record.night in nights]
+        job.manifests |= {
+            name: manifest for name, manifest in before.manifests.items() if manifest.nightly in nightlies
+        }
+        job.records += [record for record in before.records if record.nightly in nightlies]
 
 
 def _add_earlier_shards(job: Job, counted: Sequence[str]) -> None:
@@ -154,7 +157,7 @@ def _add_earlier_shards(job: Job, counted: Sequence[str]) -> None:
     for name, manifest in manifests.items():
         siblings = [late_manifest for late_manifest in late if late_manifest.whole == manifest.whole]
         is_repeated = any(sibling.number == manifest.number for sibling in siblings)
-        is_recent = any(sibling.began - manifest.began <= BETWEEN_NIGHTS for sibling in siblings)
+        is_recent = any(sibling.began - manifest.began <= BETWEEN_NIGHTLIES for sibling in siblings)
         if is_recent and not is_repeated:
             lacking = (set(manifest.made) & set(counted)) - job.directories
             job.records += read_job(job.store, sorted(lacking)).records
@@ -164,23 +167,25 @@ def _add_earlier_shards(job: Job, counted: Sequence[str]) -> None:
 def _find_stale(
     jobs: Sequence[Job], fresh: Sequence[Job], counted: Mapping[str, str], summaries: Sequence[Summary], pipeline: str
 ) -> dict[str, str]:
-    """Find the jobs whose runs belong to an earlier night. Returns the reason for each, by its name."""
+    """Find the jobs whose runs belong to an earlier nightly run. Returns the reason for each, by its name."""
     stale = {}
     began = _find_beginning(jobs)
-    nights = {}  # for each job that has nothing new, the last night that counted it
+    nightlies = {}  # for each job that has nothing new, the last nightly run that counted it
     for job in jobs:
         if job.directories and job not in fresh:
-            nights[job.name] = max(counted[directory] for directory in job.directories)
+            nightlies[job.name] = max(counted[directory] for directory in job.directories)
     for job in jobs:
-        night = nights.get(job.name)
-        night_summaries = [summary for summary in summaries if summary.night == night]
-        if pipeline and any(summary.pipeline == pipeline for summary in night_summaries):
+        nightly = nightlies.get(job.name)
+        nightly_summaries = [summary for summary in summaries if summary.nightly == nightly]
+        if pipeline and any(summary.pipeline == pipeline for summary in nightly_summaries):
             continue  # only some jobs of this pipeline were run again
         times = job.find_times()
-        if night is not None and (night < max(nights.values()) or not _is_current(night_summaries, fresh, pipeline)):
+        if nightly is not None and (
+            nightly < max(nightlies.values()) or not _is_current(nightly_summaries, fresh, pipeline)
+        ):
             stale[job.name] = (
-                f"It has no run since the night of {night}, which has counted its runs. "
-                "If this is another attempt at that night, give both summaries the same --pipeline."
+                f"It has no run since the nightly run of {nightly}, which has counted its runs. "
+                "If this is another attempt at that nightly run, give both summaries the same --pipeline."
             )
         elif times and times[-1] < began:
             stale[job.name] = f"Its last run is of {times[-1]:%Y-%m-%d %H:%M} UTC, long before the other jobs began."
@@ -188,8 +193,8 @@ def _find_stale(
 
 
 def _is_current(summaries: Sequence[Summary], fresh: Sequence[Job], pipeline: str) -> bool:
-    """Whether the night of these summaries is still the current one: it is recent, and no job of it has run again."""
-    if not summaries or pipeline or clock.utc_now() - summaries[0].at > BETWEEN_NIGHTS:
+    """Whether the nightly run of these summaries is still the current one: it is recent, and no job of it has run again."""
+    if not summaries or pipeline or clock.utc_now() - summaries[0].at > BETWEEN_NIGHTLIES:
         return False
     for before in summaries[-1].jobs:
         for job in fresh:
@@ -203,7 +208,7 @@ def _is_current(summaries: Sequence[Summary], fresh: Sequence[Job], pipeline: st
 
 
 def _find_beginning(jobs: Sequence[Job]) -> datetime:
-    """Find when the newest night began: after the last long pause in which no job was at work."""
+    """Find when the newest nightly run began: after the last long pause in which no job was at work."""
     spans = []  # (last, first) moment of each job
     for job in jobs:
         times = job.find_times()
@@ -212,31 +217,31 @@ def _find_beginning(jobs: Sequence[Job]) -> datetime:
     # Go back in time from the job that started last, as long as an earlier job ended shortly before.
     began = max((first for _, first in spans), default=clock.utc_now())
     for last, first in sorted(spans, reverse=True):
-        if began - last <= BETWEEN_NIGHTS:
+        if began - last <= BETWEEN_NIGHTLIES:
             began = min(began, first)
     return began
 
 
-def _name_night(fresh: Sequence[Job], earlier: Sequence[Record], attempts: Sequence[str]) -> str:
-    """Name the night of jobs that no summary has counted. `attempts` are the earlier nights of their pipeline."""
+def _name_nightly(fresh: Sequence[Job], earlier: Sequence[Record], attempts: Sequence[str]) -> str:
+    """Name the nightly run of jobs that no summary has counted. `attempts` are the earlier nightly runs of their pipeline."""
     records = [record for job in fresh for record in job.records]
-    if not records:  # it must not share a night with runs that others made
+    if not records:  # it must not share a nightly run with runs that others made
         return f"{clock.utc_now():%Y-%m-%dT%H%M%S}"
     began = min(datetime.fromisoformat(record.at) for record in records)
-    night = name_night(began, {record.combination for record in records}, earlier)
-    if attempts and day_of(attempts[-1]) != day_of(night):
-        # A pipeline that is run again days later repeats its night, so that what was new stays new.
+    nightly = name_nightly(began, {record.combination for record in records}, earlier)
+    if attempts and day_of(attempts[-1]) != day_of(nightly):
+        # A pipeline that is run again days later repeats its nightly run, so that what was new stays new.
         same_day = [record.date for record in earlier if day_of(record.date) == day_of(attempts[-1])]
         last = max([attempts[-1], *same_day])
         return f"{datetime.fromisoformat(last) + timedelta(seconds=1):%Y-%m-%dT%H%M%S}"
-    return night
+    return nightly
 
 
 def _find_absent(jobs: Sequence[Job], summaries: Sequence[Summary]) -> list[CountedJob]:
     """Find the jobs that the last summary of similar jobs expected, and this one lacks.
 
-    A service may name its jobs anew each night, and a user may change what they test. So jobs are absent only if there
-    are fewer of them.
+    A service may name its jobs anew each nightly run, and a user may change what they test. So jobs are absent only if
+    there are fewer of them.
     """
     names = {job.name for job in jobs}
     tested = {combination for job in jobs for combination in job.combinations}
@@ -255,7 +260,7 @@ def _find_absent(jobs: Sequence[Job], summaries: Sequence[Summary]) -> list[Coun
     return unsharded[: len(before) - len(jobs)]
 
 
-def _make_counted_job(job: Job, gaps: Sequence[NightGap], *, is_stale: bool) -> CountedJob:
+def _make_counted_job(job: Job, gaps: Sequence[NightlyGap], *, is_stale: bool) -> CountedJob:
     unindexed = () if is_stale else (*job.manifests, *job.unreadable)
     own_gaps = [gap for gap in gaps if gap.job == job.name]
     return CountedJob(
@@ -267,7 +272,7 @@ def _make_counted_job(job: Job, gaps: Sequence[NightGap], *, is_stale: bool) -> 
     )
 
 
-def _copy_runs(store: Path, jobs: Sequence[Job], night: str) -> list[Record]:
+def _copy_runs(store: Path, jobs: Sequence[Job], nightly: str) -> list[Record]:
     directories = {record.run: job.store / record.run for job in jobs for record in job.records}
     for run, directory in directories.items():
         target = Run(store).file(run)
@@ -277,7 +282,7 @@ def _copy_runs(store: Path, jobs: Sequence[Job], night: str) -> list[Record]:
             shutil.copytree(directory, target, ignore=_find_special_files, dirs_exist_ok=True)
         except OSError as error:
             raise StoreError(f"Cannot copy {directory} into {store}: {error}.") from error
-    records = [msgspec.structs.replace(record, night=night) for job in jobs for record in job.records]
+    records = [msgspec.structs.replace(record, nightly=nightly) for job in jobs for record in job.records]
     index.add(store, records)
     return records
 

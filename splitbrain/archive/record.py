@@ -1,7 +1,8 @@
 """One run as the index of a store remembers it.
 
-A finding is a configuration, a fault type and a kind of anomaly, never a seed. A night is a date in UTC; the runs of
-a batch belong to the date on which it began. A batch that is repeated on that date is another night (`name_night`).
+A finding is a configuration, a fault type and a kind of anomaly, never a seed. A nightly run is a date in UTC; the runs
+of a batch belong to the date on which it began. A batch that is repeated on that date is another nightly run
+(`name_nightly`).
 """
 
 from __future__ import annotations
@@ -18,11 +19,11 @@ from splitbrain.verdicts.verdict import Outcome
 
 NO_FAULT: Final = "none"
 DECIDED: Final = ("valid", "violation")
-BETWEEN_NIGHTS: Final = timedelta(hours=12)
-"""After a pause of this length, runs no longer belong to the same night, nor repeat it."""
+BETWEEN_NIGHTLIES: Final = timedelta(hours=12)
+"""After a pause of this length, runs no longer belong to the same nightly run, nor repeat it."""
 
 Expect = Literal["holds", "shows", "may break"]
-"""What a night expects of a configuration.
+"""What a nightly run expects of a configuration.
 
 - "holds": no run shows a violation, not even of a guarantee that the system does not guarantee.
 - "shows": some run shows one of certain anomalies.
@@ -106,9 +107,9 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         decided: How many of them prove something.
         failed_runs: How many runs of a batch crashed or hung. `reason` then says why.
         kind: What it stands for.
-        expect: What its night expects of it.
-        finds: With "shows": the anomalies of which the night expects one.
-        night: The night of its batch; "" for the date of `at`.
+        expect: What its nightly run expects of it.
+        finds: With "shows": the anomalies of which the nightly run expects one.
+        nightly: The nightly run of its batch; "" for the date of `at`.
         page: The file in `run` to show; "" once it was removed to save space.
         versions: Of splitbrain, Python and the system, with commits and image digests.
         operations: The number of client operations.
@@ -136,7 +137,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     kind: Literal["run", "hunt"] = "run"
     expect: Expect = "may break"
     finds: tuple[str, ...] = ()
-    night: str = ""
+    nightly: str = ""
     page: str = "report.html"
     versions: dict[str, str] = {}
     operations: int = 0
@@ -148,8 +149,8 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
     @property
     def date(self) -> str:
-        """The night that it belongs to: "2026-12-18"."""
-        return self.night or day_of(self.at)
+        """The nightly run that it belongs to: "2026-12-18"."""
+        return self.nightly or day_of(self.at)
 
     @property
     def fault(self) -> str:
@@ -158,7 +159,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
     @property
     def combination(self) -> tuple[str, str]:
-        """The configuration and the faults: what is compared from night to night."""
+        """The configuration and the faults: what is compared from nightly run to nightly run."""
         return self.configuration.key, self.fault
 
     @property
@@ -170,7 +171,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     def explain_allowed(self, found: RecordedAnomaly) -> str:
         """Say why one of its findings does not count; "" if it counts."""
         if found.kind in self.finds:
-            return "the night expects it"
+            return "the nightly run expects it"
         if found.guaranteed is False and self.expect != "holds":
             return "the configuration does not guarantee it"
         return ""
@@ -180,13 +181,13 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         return msgspec.json.encode(self, order="deterministic") + b"\n"
 
 
-def day_of(night: str) -> str:
-    """Return the date that a night's name, or a time in ISO 8601, begins with.
+def day_of(nightly: str) -> str:
+    """Return the date that a nightly run's name, or a time in ISO 8601, begins with.
 
     >>> day_of("2026-12-18T143005")
     '2026-12-18'
     """
-    return night[: len("YYYY-MM-DD")]
+    return nightly[: len("YYYY-MM-DD")]
 
 
 def name_faults(kinds: Iterable[str]) -> str:
@@ -194,15 +195,15 @@ def name_faults(kinds: Iterable[str]) -> str:
     return " + ".join(sorted(kinds)) or NO_FAULT
 
 
-def name_night(
+def name_nightly(
     began: datetime,
     combinations: Container[tuple[str, str]],
     earlier: Iterable[Record],
     seeds: Container[tuple[tuple[str, str], int | None]] | None = None,
 ) -> str:
-    """Name the night of a batch: "2026-12-18", or "2026-12-18T143005" if it repeats a batch of that date.
+    """Name the nightly run of a batch: "2026-12-18", or "2026-12-18T143005" if it repeats a batch of that date.
 
-    Batches that test different things share a night. Names sort by time.
+    Batches that test different things share a nightly run. Names sort by time.
 
     Args:
         began: When the batch began, in UTC.
@@ -211,9 +212,9 @@ def name_night(
         seeds: For a shard: its combinations with their seeds. It repeats a batch only if it repeats one of these.
     """
     day = began.date().isoformat()
-    batches = [record for record in earlier if record.night.startswith(day)]
-    current = max((record.night for record in batches), default=day)
-    similar = [record for record in batches if record.night == current and record.combination in combinations]
+    batches = [record for record in earlier if record.nightly.startswith(day)]
+    current = max((record.nightly for record in batches), default=day)
+    similar = [record for record in batches if record.nightly == current and record.combination in combinations]
     repeats = any(seeds is None or (record.combination, record.seed) in seeds for record in similar)
     return f"{day}T{began:%H%M%S}" if repeats else current
 

@@ -2,17 +2,18 @@
 
 | state | rule |
 |---|---|
-| new | fails in the newest night, and not in the 29 nights before; or it was resolved (a *regression*) |
+| new | fails in the newest nightly run, and not in the 29 nightly runs before; or it was resolved (a *regression*) |
 | open | failed before, and is neither marked nor resolved |
 | flaky | open, and since it began some runs of the same plan passed |
-| known | the configuration does not guarantee it, the night expects it, or somebody marked it |
-| resolved | failed before, but not in the last 10 nights that tested it |
-| untested | most runs of one of its plans prove nothing in the newest night, or none shows what it should |
+| known | the configuration does not guarantee it, the nightly run expects it, or somebody marked it |
+| resolved | failed before, but not in the last 10 nightly runs that tested it |
+| untested | most runs of one of its plans prove nothing in the newest nightly run, or none shows what it should |
 
-Only nights with runs count. A night without runs is not evidence, so a weekend makes nothing new.
+Only nightly runs with runs count. A nightly run without runs is not evidence, so a weekend makes nothing new.
 
 A finding that fails is new until there is evidence for a milder state: a mark or a missing guarantee for "known", a
-failure on an earlier day for "open", ten nights of decided runs for "resolved". Repeating a night is no earlier day.
+failure on an earlier day for "open", ten nightly runs of decided runs for "resolved". Repeating a nightly run is no
+earlier day.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ import msgspec
 
 from splitbrain.archive.marks import KnownFinding
 from splitbrain.archive.record import (
-    BETWEEN_NIGHTS,
+    BETWEEN_NIGHTLIES,
     Record,
     RunConfiguration,
     day_of,
@@ -41,9 +42,9 @@ STATES: Final[tuple[State, ...]] = ("new", "open", "flaky", "untested", "resolve
 """In the order in which a reader needs them."""
 URGENT: Final = ("new", "open", "flaky", "untested")
 WINDOW: Final = 30
-"""Nights that are looked at."""
+"""Nightly runs that are looked at."""
 RESOLVED_AFTER: Final = 10
-"""Nights without a failure that resolve a finding."""
+"""Nightly runs without a failure that resolve a finding."""
 _Z: Final = 1.959964
 """Standard deviations on either side that hold 95 % of a normal distribution."""
 
@@ -57,9 +58,9 @@ class TriagedFinding:
         configuration, fault: Where it was found.
         anomaly: What was found; "" for an untested combination.
         headline: The finding in a few words.
-        since, last: The first and the last night in which it failed, or proved nothing.
-        failed, runs: It failed in `failed` of the `runs` decided runs since it began, at most 30 nights back.
-        tonight: Whether it failed in the newest night.
+        since, last: The first and the last nightly run in which it failed, or proved nothing.
+        failed, runs: It failed in `failed` of the `runs` decided runs since it began, at most 30 nightly runs back.
+        tonight: Whether it failed in the newest nightly run.
         example: The newest run that shows it.
         good: The newest run that passed before it began.
         why: Why it is known or untested.
@@ -96,18 +97,18 @@ class TriagedFinding:
 
 @dataclass(frozen=True)
 class Triage:
-    """What there is to know about a store on its newest night.
+    """What there is to know about a store on its newest nightly run.
 
     Attributes:
-        nights: The nights with runs, oldest first, at most 30.
+        nightlies: The nightly runs with runs, oldest first, at most 30.
         findings: By state, then by configuration.
-        records: The runs of these nights.
-        older: The runs of earlier nights.
+        records: The runs of these nightly runs.
+        older: The runs of earlier nightly runs.
         missing: Dates between them without any run.
-        dropped: Combinations of configuration and fault that the night before tested, and the newest did not.
+        dropped: Combinations of configuration and fault that the nightly run before tested, and the newest did not.
     """
 
-    nights: tuple[str, ...] = ()
+    nightlies: tuple[str, ...] = ()
     findings: tuple[TriagedFinding, ...] = ()
     records: tuple[Record, ...] = ()
     missing: tuple[str, ...] = ()
@@ -121,29 +122,29 @@ class Triage:
 
 @dataclass
 class _Failures:
-    """One kind of anomaly of a combination: how many runs failed in which night, and the newest of them."""
+    """One kind of anomaly of a combination: how many runs failed in which nightly run, and the newest of them."""
 
     headline: str
-    nights: dict[int, int] = field(default_factory=dict)
+    nightlies: dict[int, int] = field(default_factory=dict)
     example: Record | None = None
     why_allowed: str = ""
 
 
 @dataclass
 class _RunSeries:
-    """The runs of one configuration under one fault type; nights are numbered."""
+    """The runs of one configuration under one fault type; nightly runs are numbered."""
 
     runs: dict[int, list[Record]] = field(default_factory=dict)
     failures: dict[str, dict[bool, _Failures]] = field(default_factory=dict)
     """By anomaly, then by whether it is allowed. That depends on the faults that happened in each run."""
 
-    def is_untested(self, night: int) -> bool:
-        return bool(self.find_untested(night))
+    def is_untested(self, nightly: int) -> bool:
+        return bool(self.find_untested(nightly))
 
-    def find_untested(self, night: int) -> list[Record]:
+    def find_untested(self, nightly: int) -> list[Record]:
         """Find the records of each variant whose runs mostly proved nothing. One variant is no evidence for another."""
         by_variant: dict[tuple[object, ...], list[Record]] = {}
-        for record in self.runs.get(night, ()):
+        for record in self.runs.get(nightly, ()):
             variant = (frozenset(record.variant.items()), record.finds)
             by_variant.setdefault(variant, []).append(record)
         untested = []
@@ -152,30 +153,32 @@ class _RunSeries:
                 untested += records
         return untested
 
-    def count_decided(self, night: int) -> int:
-        return sum(record.decided for record in self.runs.get(night, ()))
+    def count_decided(self, nightly: int) -> int:
+        return sum(record.decided for record in self.runs.get(nightly, ()))
 
     def is_resolved(self, failed: int, until: int) -> bool:
-        """Whether enough nights after the night `failed`, and before the night `until`, tested it."""
+        """Whether enough nightly runs after the nightly run `failed`, and before the nightly run `until`, tested it."""
         tested = [
-            night for night in range(failed + 1, until) if self.count_decided(night) and not self.is_untested(night)
+            nightly
+            for nightly in range(failed + 1, until)
+            if self.count_decided(nightly) and not self.is_untested(nightly)
         ]
         return len(tested) >= RESOLVED_AFTER
 
     def repeats(self, first: int, later: int) -> bool:
-        """Whether a night repeats an earlier one: on the same date, or soon after it across midnight."""
+        """Whether a nightly run repeats an earlier one: on the same date, or soon after it across midnight."""
         before = self.runs[first][-1]
         after = self.runs[later][0]
         pause = datetime.fromisoformat(after.at) - datetime.fromisoformat(before.at)
-        return day_of(after.date) == day_of(before.date) or pause < BETWEEN_NIGHTS
+        return day_of(after.date) == day_of(before.date) or pause < BETWEEN_NIGHTLIES
 
-    def add(self, night: int, record: Record) -> None:
-        self.runs.setdefault(night, []).append(record)
+    def add(self, nightly: int, record: Record) -> None:
+        self.runs.setdefault(nightly, []).append(record)
         for found in record.findings:
             by_allowed = self.failures.setdefault(found.anomaly, {})
             why_allowed = record.explain_allowed(found)
             failures = by_allowed.setdefault(bool(why_allowed), _Failures(found.headline))
-            failures.nights[night] = failures.nights.get(night, 0) + found.failed
+            failures.nightlies[nightly] = failures.nightlies.get(nightly, 0) + found.failed
             failures.example = record
             failures.why_allowed = why_allowed
 
@@ -195,47 +198,47 @@ def triage(records: Iterable[Record], marks: Iterable[KnownFinding] = (), until:
     Args:
         records: All runs, the oldest first.
         marks: Findings that are known.
-        until: The night to look at; later ones are left out.
+        until: The nightly run to look at; later ones are left out.
     """
-    past = [record for record in _assign_nights(records) if record.date <= until]
-    nights = sorted({record.date for record in past})
-    if not nights:
+    past = [record for record in _assign_nightlies(records) if record.date <= until]
+    nightlies = sorted({record.date for record in past})
+    if not nightlies:
         return Triage()
-    night_numbers = {night: number for number, night in enumerate(nights)}
+    nightly_numbers = {nightly: number for number, nightly in enumerate(nightlies)}
     all_series: dict[tuple[str, str], _RunSeries] = {}  # by combination
     for record in past:
-        all_series.setdefault(record.combination, _RunSeries()).add(night_numbers[record.date], record)
+        all_series.setdefault(record.combination, _RunSeries()).add(nightly_numbers[record.date], record)
 
     known = {mark.finding: mark for mark in marks}
-    newest = len(nights) - 1
+    newest = len(nightlies) - 1
     findings: list[TriagedFinding] = []
     dropped = []
     for combination, series in all_series.items():
-        findings += _triage_anomalies(combination, series, nights, known)
+        findings += _triage_anomalies(combination, series, nightlies, known)
         if series.is_untested(newest):
-            findings.append(_triage_untested(series, nights))
+            findings.append(_triage_untested(series, nightlies))
         if series.count_decided(newest - 1) and not series.runs.get(newest):
             dropped.append(combination)
     findings.sort(key=lambda finding: (STATES.index(finding.state), finding.configuration.key, finding.fault))
 
-    window = nights[-WINDOW:]
+    window = nightlies[-WINDOW:]
     return Triage(
-        nights=tuple(window),
+        nightlies=tuple(window),
         findings=tuple(findings),
         records=tuple(record for record in past if record.date >= window[0]),
-        missing=tuple(_find_missing_days([day_of(night) for night in window])),
+        missing=tuple(_find_missing_days([day_of(nightly) for nightly in window])),
         dropped=tuple(dropped),
         older=tuple(record for record in past if record.date < window[0]),
     )
 
 
-def _assign_nights(records: Iterable[Record]) -> Iterable[Record]:
-    """Where a date has several nights, put each single run into the one that began last before it."""
+def _assign_nightlies(records: Iterable[Record]) -> Iterable[Record]:
+    """Where a date has several nightly runs, put each single run into the one that began last before it."""
     current = ""
     for record in records:
-        current = max(current, record.night)
-        if not record.night and current.startswith(f"{record.date}T"):
-            yield msgspec.structs.replace(record, night=current)
+        current = max(current, record.nightly)
+        if not record.nightly and current.startswith(f"{record.date}T"):
+            yield msgspec.structs.replace(record, nightly=current)
         else:
             yield record
 
@@ -243,7 +246,7 @@ def _assign_nights(records: Iterable[Record]) -> Iterable[Record]:
 def _triage_anomalies(
     combination: tuple[str, str],
     series: _RunSeries,
-    nights: Sequence[str],
+    nightlies: Sequence[str],
     known: Mapping[tuple[str, str, str], KnownFinding],
 ) -> Iterable[TriagedFinding]:
     """Yield one finding for each kind of anomaly that a combination showed within the window."""
@@ -251,17 +254,17 @@ def _triage_anomalies(
         mark = known.get((*combination, anomaly))
         candidates = []
         for failures in by_allowed.values():
-            finding = _triage_failures(anomaly, failures, series, nights, mark)
+            finding = _triage_failures(anomaly, failures, series, nightlies, mark)
             if finding is not None:
                 candidates.append(finding)
         if candidates:
-            # Take the one that failed last. Within a night, an allowed failure must not hide a broken guarantee.
+            # Take the one that failed last. Within a nightly run, an allowed failure must not hide a broken guarantee.
             yield max(candidates, key=lambda finding: (finding.last, finding.state in URGENT))
 
 
-def _triage_untested(series: _RunSeries, nights: Sequence[str]) -> TriagedFinding:
-    """Build the finding for a combination that is untested in the newest night."""
-    newest = len(nights) - 1
+def _triage_untested(series: _RunSeries, nightlies: Sequence[str]) -> TriagedFinding:
+    """Build the finding for a combination that is untested in the newest nightly run."""
+    newest = len(nightlies) - 1
     untested = series.find_untested(newest)
     first = newest
     while series.is_untested(first - 1):
@@ -281,8 +284,8 @@ def _triage_untested(series: _RunSeries, nights: Sequence[str]) -> TriagedFindin
         fault=example.fault,
         anomaly="",
         headline=headline,
-        since=nights[first],
-        last=nights[newest],
+        since=nightlies[first],
+        last=nightlies[newest],
         failed=0,
         runs=sum(record.runs for record in untested),
         tonight=True,
@@ -306,29 +309,29 @@ def _name_variants(some: Sequence[Record], records: Sequence[Record]) -> str:
 
 
 def _triage_failures(
-    anomaly: str, failures: _Failures, series: _RunSeries, nights: Sequence[str], mark: KnownFinding | None
+    anomaly: str, failures: _Failures, series: _RunSeries, nightlies: Sequence[str], mark: KnownFinding | None
 ) -> TriagedFinding | None:
     """Decide the state of one finding. Returns None if it last failed before the window."""
-    failing = sorted(failures.nights)
-    newest = len(nights) - 1
+    failing = sorted(failures.nightlies)
+    newest = len(nightlies) - 1
     last = failing[-1]
     if newest - last >= WINDOW or failures.example is None:
         return None
 
-    # Go back to the night in which it began: until a pause of a whole window, or one in which it was resolved.
+    # Go back to the nightly run in which it began: until a pause of a whole window, or one in which it was resolved.
     begun = last
     has_returned = False
-    for night in reversed(failing):
-        if begun - night >= WINDOW:
+    for nightly in reversed(failing):
+        if begun - nightly >= WINDOW:
             break
-        if series.is_resolved(night, until=begun):
+        if series.is_resolved(nightly, until=begun):
             has_returned = True
             break
-        begun = night
+        begun = nightly
 
     first = max(begun, newest - WINDOW + 1)
-    failed = sum(count for night, count in failures.nights.items() if night >= first)
-    runs = sum(series.count_decided(night) for night in range(first, last + 1))
+    failed = sum(count for nightly, count in failures.nightlies.items() if nightly >= first)
+    runs = sum(series.count_decided(nightly) for nightly in range(first, last + 1))
 
     state: State = "new"
     if series.is_resolved(last, until=newest + 1):
@@ -349,8 +352,8 @@ def _triage_failures(
         fault=failures.example.fault,
         anomaly=anomaly,
         headline=failures.headline,
-        since=nights[begun],
-        last=nights[last],
+        since=nightlies[begun],
+        last=nightlies[last],
         failed=failed,
         runs=max(runs, failed),
         tonight=last == newest,
@@ -363,21 +366,21 @@ def _triage_failures(
 
 
 def _find_last_good(series: _RunSeries, before: int) -> Record | None:
-    """Find the newest valid run before a night."""
-    earlier_nights = [night for night in series.runs if night < before]
-    for night in sorted(earlier_nights, reverse=True):
-        for record in reversed(series.runs[night]):
+    """Find the newest valid run before a nightly run."""
+    earlier_nightlies = [nightly for nightly in series.runs if nightly < before]
+    for nightly in sorted(earlier_nightlies, reverse=True):
+        for record in reversed(series.runs[nightly]):
             if record.outcome == "valid":
                 return record
     return None
 
 
-def _find_missing_days(nights: Sequence[str]) -> Iterable[str]:
-    """Yield the dates from the first to the last night that have no runs."""
-    day = date.fromisoformat(nights[0])
-    last = date.fromisoformat(nights[-1])
+def _find_missing_days(nightlies: Sequence[str]) -> Iterable[str]:
+    """Yield the dates from the first to the last nightly run that have no runs."""
+    day = date.fromisoformat(nightlies[0])
+    last = date.fromisoformat(nightlies[-1])
     while day < last:
-        if day.isoformat() not in nights:
+        if day.isoformat() not in nightlies:
             yield day.isoformat()
         day += timedelta(days=1)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.campaigns.night import known_anomalies as entries
+from splitbrain.harness.campaigns.nightly import known_anomalies as entries
 
 ENTRY = """
 [[anomaly]]

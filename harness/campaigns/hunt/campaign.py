@@ -524,7 +524,7 @@ class Hunt(Campaign):
             page=str(directory.file(PAGE)),
         )
         write_report(directory, self.report)
-        return [make_hunt_record(directory, self.describe_plan(), self.report, night=self.night)]
+        return [make_hunt_record(directory, self.describe_plan(), self.report, nightly=self.nightly)]
 
     def describe_plan(self) -> Plan:
         """Return the plan that identifies this shard of the hunt in the index."""

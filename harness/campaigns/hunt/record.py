@@ -14,13 +14,13 @@ from splitbrain.verdicts.hunt import HuntReport
 from splitbrain.verdicts.verdict import FAILED, Outcome, are_enough_decided, name_finding
 
 
-def make_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, night: str = "") -> Record:
+def make_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly: str = "") -> Record:
     """Sum up a hunt in one record. The faults and settings that its rounds drew do not tell its findings apart.
 
     Args:
         directory: The hunt's directory in the store.
         plan: What the user described.
-        night: The night that it belongs to; "" for none.
+        nightly: The nightly run that it belongs to; "" for none.
     """
     findings = [
         RecordedAnomaly(
@@ -65,7 +65,7 @@ def make_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, night: s
         seed=plan.seed,
         runs=report.rounds,
         decided=report.decided,
-        night=night,
+        nightly=nightly,
         page="hunt.html",
     )
     if report.outcome == "untested" and report.problems:  # a few decided rounds are not enough

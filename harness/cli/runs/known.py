@@ -11,7 +11,7 @@ from splitbrain.archive.store import default_store
 from splitbrain.base.words import format_count
 from splitbrain.harness.publishing import overview
 from splitbrain.interfaces.arguments import Parser, add_known, add_store
-from splitbrain.reports.night import describe_place
+from splitbrain.reports.nightly import describe_place
 from splitbrain.reports.text import sanitize
 
 

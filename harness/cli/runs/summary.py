@@ -6,24 +6,28 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from splitbrain.archive.marks import KNOWN, read_marks
-from splitbrain.archive.merging import merge_night
+from splitbrain.archive.merging import merge_nightly
 from splitbrain.archive.store import Run
-from splitbrain.harness.campaigns.night import summary
+from splitbrain.harness.campaigns.nightly import summary
 from splitbrain.interfaces.arguments import Parser, add_known
 
 
 def build_parser() -> Parser:
     parser = Parser(
         prog="splitbrain runs summary",
-        description="Copy the runs of several jobs into one store as one night, and write its summary.",
+        description="Copy the runs of several jobs into one store as one nightly run, and write its summary.",
         epilog="example:\n  splitbrain runs summary jobs/* --fail-on new\n",
     )
     parser.add_argument("sources", type=Path, nargs="+", metavar="STORE", help="the store that each job wrote")
     add_known(parser, default=Path(KNOWN))
     parser.add_argument(
-        "--expect-jobs", type=int, default=0, metavar="N", help="how many jobs there are (default: as the night before)"
+        "--expect-jobs",
+        type=int,
+        default=0,
+        metavar="N",
+        help="how many jobs there are (default: as the nightly run before)",
     )
-    parser.add_argument("--pipeline", default="", metavar="ID", help="equal for all attempts at one night in CI")
+    parser.add_argument("--pipeline", default="", metavar="ID", help="equal for all attempts at one nightly run in CI")
     summary.add_options(parser)
     return parser
 
@@ -31,7 +35,7 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Merge and summarize; return the exit code of `splitbrain nightly`, or a shard's if that is more urgent."""
     args = build_parser().parse_args(argv)
-    merged = merge_night(
+    merged = merge_nightly(
         args.store,
         args.sources,
         pipeline=args.pipeline,
@@ -40,4 +44,4 @@ def main(argv: Sequence[str]) -> int:
         only_new_fails=args.fail_on == "new",
     )
     made = [Run(args.store / record.run) for record in merged.records]
-    return summary.finish_night(merged.night, made, merged.gaps, args)
+    return summary.finish_nightly(merged.nightly, made, merged.gaps, args)

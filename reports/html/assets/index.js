@@ -22,7 +22,7 @@ const FIELDS = {
   fault: (row, word) => row.fault.includes(word),
   seed: (row, word) => row.runs.some(([name]) => name === word),
   is: (row, word) => row.state.startsWith(word),
-  night: (row, word) => row.night.includes(word),
+  nightly: (row, word) => row.nightly.includes(word),
 };
 
 /** Whether a row matches one word of the filter, such as "partition" or "is:new". */
@@ -70,7 +70,7 @@ function makeTableRow(row, place) {
     make("td", {}, row.fault),
     make("td", { className: "seeds" }, ...makeRunLinks(row.runs)),
     make("td", { className: "num" }, outage),
-    make("td", { className: "num" }, days[row.night]),
+    make("td", { className: "num" }, days[row.nightly]),
   ];
   return make("tr", { className: place === view.at ? "at" : "" }, ...cells);
 }
@@ -130,13 +130,13 @@ function moveCursor(step) {
   tableRows[view.at]?.scrollIntoView({ block: "nearest" });
 }
 
-/** Warns if nights are missing. This is done here, because the page may be read long after it was written. */
+/** Warns if nightlies are missing. This is done here, because the page may be read long after it was written. */
 function warnIfStale() {
   const note = byId("stale");
   const ageDays = Math.floor((Date.now() - Date.parse(note.dataset.newest)) / DAY_MS);
-  const missing = ageDays === 2 ? "a night is" : `${ageDays - 1} nights are`;
-  note.hidden = !(ageDays > 1); // also if there is no night, and the age is NaN
-  note.textContent = `The newest night is ${ageDays} days old: ${missing} missing.`;
+  const missing = ageDays === 2 ? "a nightly is" : `${ageDays - 1} nightlies are`;
+  note.hidden = !(ageDays > 1); // also if there is no nightly, and the age is NaN
+  note.textContent = `The newest nightly is ${ageDays} days old: ${missing} missing.`;
 }
 
 function wireFilters() {

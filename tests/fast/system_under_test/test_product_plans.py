@@ -6,7 +6,7 @@ from splitbrain.base.errors import PlanError
 from splitbrain.guarantees.cells import Cell
 from splitbrain.guarantees.explain import RunGuarantees
 from splitbrain.harness.analysis.suites import checked_guarantees
-from splitbrain.harness.campaigns.night.matrix import build_row_plan
+from splitbrain.harness.campaigns.nightly.matrix import build_row_plan
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.runs.resolve import Test, fill_in_options, select
 

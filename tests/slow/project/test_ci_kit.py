@@ -129,7 +129,7 @@ class FakeCI:
         return done.returncode
 
 
-def test_github_gets_one_summary_over_all_jobs_and_remembers_the_night_before(tmp_path: Path) -> None:
+def test_github_gets_one_summary_over_all_jobs_and_remembers_the_nightly_before(tmp_path: Path) -> None:
     ci = FakeCI(tmp_path)
     for name, arguments in (("a good one", GOOD), ("broken", BROKEN)):
         assert ci.github("run", {"name": name, "arguments": arguments}) == 0, ci.log
@@ -143,8 +143,8 @@ def test_github_gets_one_summary_over_all_jobs_and_remembers_the_night_before(tm
     ci.begin_pipeline()
     assert ci.github("summary", {}) == 254 and not (ci.directory / "summary").exists(), "no job left a run"
     assert ci.github("run", {"name": "broken", "arguments": BROKEN}) == 0
-    assert ci.github("summary", {"fail-on": "new"}) == 1, "a repeated night stays red"
-    assert "1 combination of the night before did not run" in (ci.directory / "summary").read_text()
+    assert ci.github("summary", {"fail-on": "new"}) == 1, "a repeated nightly run stays red"
+    assert "1 combination of the nightly run before did not run" in (ci.directory / "summary").read_text()
 
     ci.begin_pipeline()
     assert ci.github("run", {"name": "broken", "arguments": BROKEN}) == 0
@@ -155,7 +155,7 @@ def test_github_gets_one_summary_over_all_jobs_and_remembers_the_night_before(tm
     assert "::warning title=splitbrain (open)::" in ci.log and "::error" not in ci.log
 
 
-def test_gitlab_gets_one_summary_over_all_jobs_and_remembers_the_night_before(tmp_path: Path) -> None:
+def test_gitlab_gets_one_summary_over_all_jobs_and_remembers_the_nightly_before(tmp_path: Path) -> None:
     ci = FakeCI(tmp_path)
     for arguments in (GOOD, BROKEN):
         assert ci.gitlab(".splitbrain-run", SPLITBRAIN_ARGUMENTS=arguments) == 0, ci.log

@@ -16,10 +16,14 @@ def test_every_format_names_the_untested_guarantees(read, is_untested, tmp_path,
     assert ("Not tested: read-your-writes, monotonic-reads" in capsys.readouterr().out) is is_untested
 
     assert main(["runs", "summary", job, "--store", str(tmp_path / "all")]) == 0
-    nights = tmp_path / "all/nights"
-    for text in (capsys.readouterr().out, (nights / "latest.md").read_text(), (nights / "latest.html").read_text()):
+    nightlies = tmp_path / "all/nightlies"
+    for text in (
+        capsys.readouterr().out,
+        (nightlies / "latest.md").read_text(),
+        (nightlies / "latest.html").read_text(),
+    ):
         assert ("did not test monotonic" in text) is is_untested
-    assert (nights / "latest.xml").read_text().count("<skipped") == (2 if is_untested else 0)
+    assert (nightlies / "latest.xml").read_text().count("<skipped") == (2 if is_untested else 0)
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ import pytest
 
 from splitbrain.archive import index
 from splitbrain.harness import cli
-from splitbrain.harness.campaigns.night.known_anomalies import read_entries
+from splitbrain.harness.campaigns.nightly.known_anomalies import read_entries
 from tests.support import ROOT
 
 IN_THE_GATE = ["etcd", "postgres", "redis"]
@@ -43,7 +43,7 @@ def chosen_cases() -> list[Any]:
     return cases
 
 
-def test_the_gate_shows_anomalies_and_the_night_leaves_none_out() -> None:
+def test_the_gate_shows_anomalies_and_the_nightly_leaves_none_out() -> None:
     assert set(choose_products("")) <= set(ENTRIES)
     assert set(ENTRIES) <= set(choose_products("all"))
 

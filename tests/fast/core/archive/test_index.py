@@ -56,7 +56,7 @@ def test_a_line_that_was_cut_off_is_restored_with_one_warning(tmp_path: Path, ca
 
 
 @pytest.mark.parametrize("kept", [[], [record(1)], [record(1), record(2, "valid")]])
-def test_a_night_notices_lines_that_are_gone_or_changed(kept: list[Record], tmp_path: Path, capsys) -> None:
+def test_a_nightly_notices_lines_that_are_gone_or_changed(kept: list[Record], tmp_path: Path, capsys) -> None:
     index.add(tmp_path, [record(1), record(2, "violation")])
     (tmp_path / index.INDEX).write_bytes(b"".join(kept_record.to_line() for kept_record in kept))
     for warnings in (1, 0):
@@ -65,7 +65,7 @@ def test_a_night_notices_lines_that_are_gone_or_changed(kept: list[Record], tmp_
 
 
 @pytest.mark.parametrize(
-    "wrong", [{"at": "+00:00"}, {"at": "2026-12-01"}, {"night": "2026-13-01"}, {"night": "2026-12-01/../x"}]
+    "wrong", [{"at": "+00:00"}, {"at": "2026-12-01"}, {"nightly": "2026-13-01"}, {"nightly": "2026-12-01/../x"}]
 )
 def test_a_record_without_a_proper_date_is_left_out(wrong: dict[str, str], tmp_path: Path) -> None:
     index.add(tmp_path, [record(1), replace(record(2), **wrong)])

@@ -1,4 +1,4 @@
-"""The stores of several jobs become one night, and a repeated batch becomes the next."""
+"""The stores of several jobs become one nightly run, and a repeated batch becomes the next."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.archive import index
-from splitbrain.archive.merging import merge_night
+from splitbrain.archive.merging import merge_nightly
 from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.archive.triage import triage
 from splitbrain.base import clock
@@ -37,23 +37,23 @@ def list_states(store: Path) -> list[tuple[str, str]]:
     return [(finding.anomaly, finding.state) for finding in triage(index.read(store)).findings]
 
 
-def test_jobs_on_both_sides_of_midnight_are_one_night_even_when_the_summary_is_retried(tmp_path: Path) -> None:
+def test_jobs_on_both_sides_of_midnight_are_one_nightly_even_when_the_summary_is_retried(tmp_path: Path) -> None:
     jobs = [make_job(tmp_path / "a", "01T23", "kill", "lost"), make_job(tmp_path / "b", "02T00", "pause")]
     for _ in range(2):
-        merge_night(tmp_path / "store", jobs)
+        merge_nightly(tmp_path / "store", jobs)
         assert [record.date for record in index.read(tmp_path / "store")] == ["2026-12-01"] * 2
         assert list_states(tmp_path / "store") == [("lost", "new")]
 
 
-def test_a_batch_that_is_repeated_on_one_date_is_another_night(tmp_path: Path) -> None:
+def test_a_batch_that_is_repeated_on_one_date_is_another_nightly(tmp_path: Path) -> None:
     store = tmp_path / "store"
-    merge_night(store, [make_job(tmp_path / "a", "01T01", "kill", "lost")])
-    merge_night(store, [make_job(tmp_path / "b", "01T02", "pause")])
-    assert list_states(store) == [("lost", "new")], "a batch that tests something else shares the night"
-    merge_night(store, [make_job(tmp_path / "c", "01T03", "kill", "lost")])
+    merge_nightly(store, [make_job(tmp_path / "a", "01T01", "kill", "lost")])
+    merge_nightly(store, [make_job(tmp_path / "b", "01T02", "pause")])
+    assert list_states(store) == [("lost", "new")], "a batch that tests something else shares the nightly run"
+    merge_nightly(store, [make_job(tmp_path / "c", "01T03", "kill", "lost")])
     make_job(store, "01T04", "clock", "stale")
-    assert list_states(store) == [("stale", "new"), ("lost", "new")], "a repeated night stays red"
-    assert triage(index.read(store)).nights == ("2026-12-01", "2026-12-01T030000")
+    assert list_states(store) == [("stale", "new"), ("lost", "new")], "a repeated nightly run stays red"
+    assert triage(index.read(store)).nightlies == ("2026-12-01", "2026-12-01T030000")
 
 
 def test_an_artefact_reaches_nothing_outside_of_the_store(tmp_path: Path) -> None:
@@ -62,20 +62,20 @@ def test_an_artefact_reaches_nothing_outside_of_the_store(tmp_path: Path) -> Non
     (tmp_path / "secret").write_text("secret")
     (source / record.run / "report.html").symlink_to(tmp_path / "secret")
     (source / record.run / index.RECORD).write_bytes(record.to_line() + replace(record, run="../a").to_line())
-    assert len(merge_night(tmp_path / "store", [source]).records) == 1
+    assert len(merge_nightly(tmp_path / "store", [source]).records) == 1
     assert not (tmp_path / "a").exists()
     assert not (tmp_path / "store" / record.run / "report.html").exists()
 
 
-def test_a_night_without_runs_is_refused(tmp_path: Path) -> None:
+def test_a_nightly_without_runs_is_refused(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match="no checked run"):
-        merge_night(tmp_path / "store", [tmp_path / "jobs" / "*"])
+        merge_nightly(tmp_path / "store", [tmp_path / "jobs" / "*"])
 
 
-def test_a_job_may_use_one_store_night_after_night(tmp_path: Path) -> None:
+def test_a_job_may_use_one_store_nightly_after_nightly(tmp_path: Path) -> None:
     store = tmp_path / "store"
     for at in ("01T01", "02T01", "02T01"):
-        merge_night(store, [make_job(tmp_path / "a", at, "kill", "lost")])
+        merge_nightly(store, [make_job(tmp_path / "a", at, "kill", "lost")])
     assert [record.date for record in index.read(store)] == ["2026-12-01", "2026-12-02"]
     assert list_states(store) == [("lost", "open")]
 
@@ -100,14 +100,14 @@ def test_an_artefact_cannot_control_the_terminal(tmp_path: Path, capsys: pytest.
     assert "\n::" not in printed
 
 
-def test_the_page_marks_findings_in_the_file_that_the_night_read(tmp_path: Path) -> None:
+def test_the_page_marks_findings_in_the_file_that_the_nightly_read(tmp_path: Path) -> None:
     source = make_job(tmp_path / "a", "01T01", "kill", "lost")
     main(["runs", "summary", str(source), "--store", str(tmp_path / "store"), "--known", "plans/known.toml"])
     assert "--known plans/known.toml" in (tmp_path / "store/nights/latest.html").read_text()
 
 
 def list_gaps(store: Path, *jobs: Path, **options) -> list[str]:
-    return [gap.clause.replace(f"{store.parent}/", "") for gap in merge_night(store, jobs, **options).gaps]
+    return [gap.clause.replace(f"{store.parent}/", "") for gap in merge_nightly(store, jobs, **options).gaps]
 
 
 def test_a_job_that_did_not_run_again_is_stale_unless_its_pipeline_is_the_same(tmp_path: Path) -> None:
@@ -120,13 +120,13 @@ def test_a_job_that_did_not_run_again_is_stale_unless_its_pipeline_is_the_same(t
         for _ in range(2):
             assert list_gaps(directory / "store", a, b, pipeline=pipelines[1]) == expected
     assert list_states(directory / "store") == [("lost", "new")], (
-        "running another job again does not make the night green"
+        "running another job again does not make the nightly run green"
     )
 
 
 def test_a_pipeline_that_is_run_again_days_later_stays_red(tmp_path: Path) -> None:
     for at, pipeline, state in (("01T01", "1", "new"), ("04T01", "1", "new"), ("05T01", "2", "open")):
-        merge_night(tmp_path / "store", [make_job(tmp_path / at, at, "kill", "lost")], pipeline=pipeline)
+        merge_nightly(tmp_path / "store", [make_job(tmp_path / at, at, "kill", "lost")], pipeline=pipeline)
         assert list_states(tmp_path / "store") == [("lost", state)]
 
 
@@ -143,7 +143,7 @@ def test_a_summary_cannot_be_repeated_the_next_day(tmp_path: Path, monkeypatch: 
     assert list_gaps(tmp_path / "store", a) == ["job a is stale"]
 
 
-def test_a_job_of_the_night_before_is_missed_until_the_user_says_that_it_is_gone(tmp_path: Path) -> None:
+def test_a_job_of_the_nightly_before_is_missed_until_the_user_says_that_it_is_gone(tmp_path: Path) -> None:
     store = tmp_path / "store"
     assert list_gaps(store, make_job(tmp_path / "1", "01T01", "kill"), make_job(tmp_path / "2", "01T01", "pause")) == []
     assert list_gaps(store, make_job(tmp_path / "3", "02T01", "kill"), make_job(tmp_path / "4", "02T01", "clock")) == []
@@ -154,7 +154,7 @@ def test_a_job_of_the_night_before_is_missed_until_the_user_says_that_it_is_gone
     assert list_gaps(store, make_job(tmp_path / "9", "07T01", "kill"), expected_jobs=2) == ["a job is missing"]
 
 
-def test_a_killed_run_counts_against_its_own_night_only(tmp_path: Path) -> None:
+def test_a_killed_run_counts_against_its_own_nightly_only(tmp_path: Path) -> None:
     a = make_job(tmp_path / "a", "01T01", "kill")
     (a / "s/20261201T010500-000000").mkdir()
     for _ in range(2):

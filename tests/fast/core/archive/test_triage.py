@@ -15,19 +15,19 @@ FIRST = date(2026, 11, 19)
 STORE = RunConfiguration("store", "register", "sim")
 
 
-def night(number: int) -> str:
+def nightly(number: int) -> str:
     return (FIRST + timedelta(days=number)).isoformat()
 
 
 def run(
     number: int, *anomalies: str, fault: str = "kill", seed: int = 1, guaranteed: bool | None = True, **more
 ) -> Record:
-    """The record of a run in the night `number`. `more` has further fields of `Record`."""
+    """The record of a run in the nightly run `number`. `more` has further fields of `Record`."""
     configuration = more.pop("configuration", STORE)
     default_outcome = "violation" if anomalies else "valid"
     return Record(
         run=f"{configuration.key}/{fault}-{number}-{seed}",
-        at=f"{night(number)}T02:{seed:02}:00+00:00",
+        at=f"{nightly(number)}T02:{seed:02}:00+00:00",
         configuration=configuration,
         faults=(fault,),
         outcome=more.pop("outcome", default_outcome),
@@ -41,7 +41,7 @@ def list_states(triaged: Triage) -> dict[tuple[str, str], str]:
     return {(finding.fault, finding.anomaly): finding.state for finding in triaged.findings}
 
 
-def test_twenty_regressions_in_thirty_nights_are_each_new_once_then_open_then_resolved() -> None:
+def test_twenty_regressions_in_thirty_nightlies_are_each_new_once_then_open_then_resolved() -> None:
     rng = random.Random(20)
     kinds = ("partition", "kill", "pause", "clock")
     configurations = [RunConfiguration("store", "register", "sim", {"read": f"r{number}"}) for number in range(5)]
@@ -55,8 +55,8 @@ def test_twenty_regressions_in_thirty_nights_are_each_new_once_then_open_then_re
     records: list[Record] = []
     states_by_finding: dict[str, list[str]] = {}
     for tonight in range(30):
-        for configuration, fault, broken_nights in planted:
-            broken = ("lost-write",) if tonight in broken_nights else ()
+        for configuration, fault, broken_nightlies in planted:
+            broken = ("lost-write",) if tonight in broken_nightlies else ()
             for seed in (1, 2, 3):
                 records.append(run(tonight, *broken, fault=fault, seed=seed, configuration=configuration))
         records.append(run(tonight, "stale-read", guaranteed=False, configuration=unguaranteed))
@@ -81,10 +81,10 @@ def test_a_failure_that_some_seeds_show_is_flaky_with_its_share() -> None:
     assert finding.state == "flaky"
     assert finding.failed == 4
     assert finding.runs == 12
-    assert finding.since == night(0)
+    assert finding.since == nightly(0)
 
 
-def test_a_failure_that_stopped_is_open_until_enough_nights_tested_it() -> None:
+def test_a_failure_that_stopped_is_open_until_enough_nightlies_tested_it() -> None:
     records = [run(0, "lost-write"), run(1, "lost-write")]
     records += [run(number) for number in range(2, RESOLVED_AFTER + 1)]
     assert list_states(triage(records)) == {("kill", "lost-write"): "open"}
@@ -93,27 +93,27 @@ def test_a_failure_that_stopped_is_open_until_enough_nights_tested_it() -> None:
     assert list_states(triage([*records, run(20)])) == {("kill", "lost-write"): "resolved"}
 
 
-def test_a_failure_is_new_again_after_thirty_nights_without_it() -> None:
+def test_a_failure_is_new_again_after_thirty_nightlies_without_it() -> None:
     records = [run(0, "lost-write"), *(run(number) for number in range(1, 30))]
     assert list_states(triage([*records, run(30, "lost-write")])) == {("kill", "lost-write"): "new"}
     assert [finding.word for finding in triage([*records[:-1], run(29, "lost-write")]).findings] == ["regression"]
 
 
-def test_a_resolved_finding_that_returns_is_a_regression_for_one_night() -> None:
-    def list_words(clean_nights: int, *more: Record, marks: tuple[KnownFinding, ...] = ()) -> list[str]:
-        clean_runs = [run(number + 1) for number in range(clean_nights)]
+def test_a_resolved_finding_that_returns_is_a_regression_for_one_nightly() -> None:
+    def list_words(clean_nightlies: int, *more: Record, marks: tuple[KnownFinding, ...] = ()) -> list[str]:
+        clean_runs = [run(number + 1) for number in range(clean_nightlies)]
         records = [run(0, "lost-write"), *clean_runs, run(20, "lost-write"), *more]
         return [finding.word for finding in triage(records, marks).findings]
 
     assert list_words(RESOLVED_AFTER - 1) == ["flaky"]
     assert list_words(RESOLVED_AFTER) == ["regression"]
-    assert list_words(RESOLVED_AFTER, run(20, "lost-write", seed=2, night=f"{night(20)}T020200")) == ["regression"]
+    assert list_words(RESOLVED_AFTER, run(20, "lost-write", seed=2, nightly=f"{nightly(20)}T020200")) == ["regression"]
     assert list_words(RESOLVED_AFTER, run(21, "lost-write")) == ["open"]
     mark = KnownFinding(configuration=STORE.key, fault="kill", anomaly="lost-write", reason="rare")
     assert list_words(RESOLVED_AFTER, marks=(mark,)) == ["known"]
 
 
-def test_a_finding_is_resolved_only_while_each_of_its_clean_nights_proves_something() -> None:
+def test_a_finding_is_resolved_only_while_each_of_its_clean_nightlies_proves_something() -> None:
     records = [run(0, "lost-write"), *(run(number + 1) for number in range(RESOLVED_AFTER))]
     assert triage(records).of("resolved")
     for number in range(1, len(records)):
@@ -121,8 +121,8 @@ def test_a_finding_is_resolved_only_while_each_of_its_clean_nights_proves_someth
             assert not triage([*records[:number], *replacement, *records[number + 1 :]]).of("resolved")
 
 
-def test_a_finding_stays_new_when_its_night_is_repeated_even_after_midnight() -> None:
-    first = replace(run(0, "lost-write"), at=f"{night(0)}T23:00:00+00:00")
+def test_a_finding_stays_new_when_its_nightly_is_repeated_even_after_midnight() -> None:
+    first = replace(run(0, "lost-write"), at=f"{nightly(0)}T23:00:00+00:00")
     assert list_states(triage([first, run(1, "lost-write")])) == {("kill", "lost-write"): "new"}
     assert list_states(triage([first, run(1, "lost-write"), run(2, "lost-write")])) == {("kill", "lost-write"): "open"}
 
@@ -143,14 +143,14 @@ def test_an_untested_finding_dates_from_the_first_run_that_proved_nothing() -> N
 
     [finding] = triage([run(0), untested(1), untested(2)]).findings
     assert finding.state == "untested"
-    assert finding.since == night(1)
+    assert finding.since == nightly(1)
     assert finding.why == "nobody wrote"
     assert not triage([untested(0), run(1)]).findings
 
 
-def test_missing_nights_and_combinations_that_are_no_longer_tested_are_named() -> None:
+def test_missing_nightlies_and_combinations_that_are_no_longer_tested_are_named() -> None:
     triaged = triage([run(0), run(1), run(1, fault="pause"), run(4)])
-    assert triaged.missing == (night(2), night(3))
+    assert triaged.missing == (nightly(2), nightly(3))
     assert triaged.dropped == ((STORE.key, "pause"),)
     assert triage([]) == Triage()
 
@@ -186,7 +186,7 @@ def test_one_load_or_version_is_no_evidence_for_another() -> None:
     assert not triage([*usual, replace(untested, variant=usual[0].variant)]).findings
 
 
-def test_an_untested_night_resolves_nothing() -> None:
+def test_an_untested_nightly_resolves_nothing() -> None:
     records = [run(0, "lost-write")]
     for number in range(1, RESOLVED_AFTER + 1):
         records.append(run(number))

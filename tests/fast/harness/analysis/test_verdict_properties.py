@@ -17,7 +17,7 @@ from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.campaigns.cases import WorkerContext
 from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck
 from splitbrain.harness.campaigns.hunt.rounds import Round
-from splitbrain.harness.campaigns.night.campaign import NightCase
+from splitbrain.harness.campaigns.nightly.campaign import NightlyCase
 from splitbrain.harness.cli import main
 from splitbrain.harness.health import exemptions as node_exemptions
 from splitbrain.harness.health.exemptions import Exemption
@@ -189,7 +189,7 @@ def test_run_check_hunt_and_nightly_agree_on_the_findings_of_one_run(options, gu
     assert {broken.anomaly for broken in hunted.facts.broken} == bugs
     assert hunted.outcome == result.for_campaigns.outcome
 
-    nightly = make_here(NightCase(name="nightly", plan=run.plan()), tmp_path)
+    nightly = make_here(NightlyCase(name="nightly", plan=run.plan()), tmp_path)
     assert nightly.run.result().findings == result.findings
     assert nightly.is_surprising == bool(bugs)
 

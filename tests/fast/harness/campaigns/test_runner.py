@@ -15,7 +15,7 @@ from splitbrain.archive.store import Run
 from splitbrain.base import shutdown
 from splitbrain.base.errors import StoreError
 from splitbrain.harness.campaigns.cases import Case, CaseResult
-from splitbrain.harness.campaigns.night.campaign import Night, NightCase, NightConfiguration
+from splitbrain.harness.campaigns.nightly.campaign import Nightly, NightlyCase, NightlyConfiguration
 from splitbrain.harness.campaigns.runner import ATTEMPTS, run_campaign
 from splitbrain.plan import Plan
 from tests.support.campaigns import Listed, workers_here
@@ -57,11 +57,11 @@ def test_the_exit_code_follows_from_the_outcomes(outcomes, is_allowed, code, tmp
     assert run_outcomes(outcomes, tmp_path, is_allowed=is_allowed).finish() == code
 
 
-def test_each_configuration_of_a_night_needs_a_decided_run_of_its_own(tmp_path):
+def test_each_configuration_of_a_nightly_needs_a_decided_run_of_its_own(tmp_path):
     outcomes = {"a": "valid", "b": "untested"}
-    night = Night([NightConfiguration(NightCase(name=name, plan=Plan()), runs=1) for name in outcomes])
-    run_campaign(night, workers_here(lambda case, _store: make_result(outcomes[case.name])), tmp_path)
-    assert night.exit_code == 2
+    nightly = Nightly([NightlyConfiguration(NightlyCase(name=name, plan=Plan()), runs=1) for name in outcomes])
+    run_campaign(nightly, workers_here(lambda case, _store: make_result(outcomes[case.name])), tmp_path)
+    assert nightly.exit_code == 2
 
 
 def test_untested_runs_are_shown_and_do_not_tighten_the_bound(tmp_path):

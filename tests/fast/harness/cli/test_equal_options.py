@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.base import registry
 from splitbrain.guarantees.cells import Cell
-from splitbrain.harness.campaigns.night import matrix
+from splitbrain.harness.campaigns.nightly import matrix
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.products import Option
 from splitbrain.harness.runs import resolve

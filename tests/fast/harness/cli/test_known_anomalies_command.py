@@ -14,8 +14,8 @@ from splitbrain.archive.store import create_run
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness import cli
 from splitbrain.harness.campaigns.cases import CaseResult
-from splitbrain.harness.campaigns.night import known_anomalies as entries
-from splitbrain.harness.campaigns.night.campaign import NightCase
+from splitbrain.harness.campaigns.nightly import known_anomalies as entries
+from splitbrain.harness.campaigns.nightly.campaign import NightlyCase
 from splitbrain.harness.cli import known_anomalies
 from splitbrain.plan import Plan
 from splitbrain.verdicts.anomalies import find_kind
@@ -41,7 +41,7 @@ def plan_command(command: str, **_: bool) -> Plan:
     return Plan(seed=1)
 
 
-def end_as(step: str, case: NightCase, store: Path) -> CaseResult[None]:
+def end_as(step: str, case: NightlyCase, store: Path) -> CaseResult[None]:
     """Make a case whose run has this outcome, or shows this anomaly."""
     result = Result(step, "", "", Counts(0, 0, 0, 0), ())
     if step in (FOUND, OTHER):
@@ -66,7 +66,7 @@ def play(monkeypatch: pytest.MonkeyPatch) -> Play:
     def call(script: list[str], *options: str) -> tuple[int, list[str]]:
         runs = []
 
-        def make_case(case: NightCase, store: Path) -> CaseResult[None]:
+        def make_case(case: NightlyCase, store: Path) -> CaseResult[None]:
             runs.append(f"{case.expect} {case.plan.seed}")
             step = script[len(runs) - 1]
             if step == "Ctrl-C":

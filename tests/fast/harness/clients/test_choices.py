@@ -5,7 +5,7 @@ from itertools import product
 import pytest
 
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.campaigns.night.campaign import Night, NightCase, NightConfiguration
+from splitbrain.harness.campaigns.nightly.campaign import Nightly, NightlyCase, NightlyConfiguration
 from splitbrain.harness.clients.choices import find_choices, reopen, with_commands
 from splitbrain.harness.products.custom_server import fill_in
 from splitbrain.harness.publishing.records import configuration_of
@@ -36,7 +36,7 @@ def test_a_plan_holds_what_was_drawn_whatever_its_next_seed():
 
 def test_many_runs_of_one_plan_draw_anew():
     plan = reopen(make_plan(SERVER), {"server": SERVER})
-    campaign = Night([NightConfiguration(NightCase(name="own", plan=plan), runs=20)])
+    campaign = Nightly([NightlyConfiguration(NightlyCase(name="own", plan=plan), runs=20)])
     assert len({format_command(case.plan) for case in iter(campaign.next_case, None)}) == 4
 
 

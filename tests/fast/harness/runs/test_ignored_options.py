@@ -97,14 +97,14 @@ def test_a_plan_object_warns_of_what_differs_from_the_defaults():
 
 
 def test_a_nightly_run_warns_of_what_applies_to_none_of_its_runs(warned):
-    Path("night.toml").write_text('faults = [["kill"], ["partition"]]\n[[configurations]]\ncombine = true\n')
-    assert warned("nightly night.toml --dry-run --partition bridge") == ["--combine"]
+    Path("nightly.toml").write_text('faults = [["kill"], ["partition"]]\n[[configurations]]\ncombine = true\n')
+    assert warned("nightly nightly.toml --dry-run --partition bridge") == ["--combine"]
 
 
 def test_a_hunt_may_sample_the_mode_that_an_option_needs(warned):
-    Path("night.toml").write_text('[[hunts]]\nplan = { workload = "register", nemesis = ["kill"] }\n')
-    assert warned("nightly night.toml --dry-run --lease-ms 300") == []
-    assert warned("nightly night.toml --dry-run --lease-ms 300 --lease off") == ["--lease-ms"]
+    Path("nightly.toml").write_text('[[hunts]]\nplan = { workload = "register", nemesis = ["kill"] }\n')
+    assert warned("nightly nightly.toml --dry-run --lease-ms 300") == []
+    assert warned("nightly nightly.toml --dry-run --lease-ms 300 --lease off") == ["--lease-ms"]
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""A clean night is taken apart: without any one piece of its evidence, the summary is not 0 and names the piece."""
+"""A clean nightly run is taken apart: without any one piece of its evidence, the summary is not 0 and names the piece."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.archive.merging import merge_night
+from splitbrain.archive.merging import merge_nightly
 from splitbrain.harness.cli import main
 from tests.support.campaigns import make_cases_here, make_here
 
-NIGHT = """
+NIGHTLY = """
 runs = 2
 [plan]
 seed = 1
@@ -50,12 +50,12 @@ DAMAGES = {
 @pytest.fixture(autouse=True)
 def directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    Path("night.toml").write_text(NIGHT)
+    Path("nightly.toml").write_text(NIGHTLY)
     make_cases_here(monkeypatch)
 
 
 def run_shard(number):
-    return main(["nightly", "night.toml", "--shard", f"{number}/2", "--store", f"jobs/{number}"])
+    return main(["nightly", "nightly.toml", "--shard", f"{number}/2", "--store", f"jobs/{number}"])
 
 
 def summarize(capsys, *words):
@@ -74,7 +74,7 @@ def test_no_piece_of_evidence_can_be_removed_or_damaged_unnoticed(capsys):
     def find_gaps(path, damage):
         shutil.rmtree("store")
         damage(path)
-        gaps = merge_night(Path("store"), [Path(job) for job in JOBS]).gaps
+        gaps = merge_nightly(Path("store"), [Path(job) for job in JOBS]).gaps
         job = Path(*path.parts[:2])
         shutil.rmtree(job, ignore_errors=True)
         shutil.copytree(Path("clean", job.name), job, symlinks=True)
@@ -97,11 +97,11 @@ def test_no_piece_of_evidence_can_be_removed_or_damaged_unnoticed(capsys):
         assert f"job {job}" in find_gaps(Path(job), shutil.rmtree)
 
 
-def test_every_form_names_a_missing_shard_and_the_late_shard_completes_the_night(capsys):
+def test_every_form_names_a_missing_shard_and_the_late_shard_completes_the_nightly(capsys):
     run_shard(1)
     code, printed = summarize(capsys, "jobs/1", "--annotate", "github")
     assert code == 2
-    assert printed.startswith("Incomplete night: shard 2/2 is missing")
+    assert printed.startswith("Incomplete nightly run: shard 2/2 is missing")
     assert "::error title=splitbrain (missing)::shard 2/2" in printed
     for suffix in ("html", "md", "xml"):
         assert "2 is missing" in Path(f"store/nights/latest.{suffix}").read_text()
@@ -134,7 +134,7 @@ def test_a_killed_job_names_the_runs_that_it_planned_until_it_is_run_again(made,
     assert summarize(capsys, "jobs/1", "jobs/2")[0] == 0
 
 
-def test_a_night_without_a_checked_run_gets_a_page_of_its_own(capsys):
+def test_a_nightly_without_a_checked_run_gets_a_page_of_its_own(capsys):
     Path("jobs/1/s/20261201T010500-000000").mkdir(parents=True)
     code, printed = summarize(capsys, "jobs/1")
     assert code == 2

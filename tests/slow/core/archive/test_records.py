@@ -30,7 +30,7 @@ def test_a_run_is_in_the_index_of_its_store_and_stays_there_once_when_it_is_chec
     assert record.operations > 50
     assert record.p50_ms
     assert record.at.startswith("20")
-    record = msgspec.structs.replace(record, night="2026-12-01")
+    record = msgspec.structs.replace(record, nightly="2026-12-01")
     index.add(tmp_path, [record])
     main(["check", str(tmp_path / record.run)])
     assert index.read(tmp_path) == [record]

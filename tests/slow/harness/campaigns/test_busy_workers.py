@@ -11,7 +11,7 @@ import pytest
 from splitbrain.harness.campaigns import runner
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
-from splitbrain.harness.campaigns.night.campaign import Night, NightCase, NightConfiguration
+from splitbrain.harness.campaigns.nightly.campaign import Nightly, NightlyCase, NightlyConfiguration
 from splitbrain.harness.runs.resolve import resolve
 from tests.support.campaigns import workers_here
 
@@ -44,7 +44,7 @@ class VirtualCluster(Executor):
 def test_at_least_50_of_64_workers_are_busy_on_average(command, tmp_path, monkeypatch):
     plan = resolve({"seed": 0}).plan
     if command == "nightly":
-        campaign = Night([NightConfiguration(NightCase(name="sleep", plan=plan), CASES)])
+        campaign = Nightly([NightlyConfiguration(NightlyCase(name="sleep", plan=plan), CASES)])
     else:
         campaign = Hunt({"seed": 0, "nemesis": ()}, HuntOptions(rounds=CASES))
     cluster = VirtualCluster()

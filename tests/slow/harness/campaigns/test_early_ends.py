@@ -104,9 +104,9 @@ def test_the_json_of_interrupted_runs_has_the_exit_code_of_the_process(capsys):
 
 
 @pytest.mark.usefixtures("interrupted_at_seed_2")
-def test_an_interrupted_night_says_how_many_runs_are_missing():
-    Path("night.toml").write_text("runs = 5\n[[configurations]]\n")
-    assert main(["nightly", "night.toml", *SHORT.split(), "--store", "store"]) == 130
+def test_an_interrupted_nightly_says_how_many_runs_are_missing():
+    Path("nightly.toml").write_text("runs = 5\n[[configurations]]\n")
+    assert main(["nightly", "nightly.toml", *SHORT.split(), "--store", "store"]) == 130
     assert "No result for 3 of 5 planned runs" in Path("store/nights/latest.md").read_text()
     suite = ElementTree.parse("store/nights/latest.xml").find("testsuite")
     assert suite.get("tests") == "2"

@@ -12,12 +12,12 @@ from msgspec import structs
 
 from splitbrain import simulate
 from splitbrain.archive import index
-from splitbrain.archive.evidence import NightEvidence, find_gaps
+from splitbrain.archive.evidence import NightlyEvidence, find_gaps
 from splitbrain.archive.jobs import Job
 from splitbrain.archive.manifests import Manifest
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.hunt.rounds import Round
-from splitbrain.harness.campaigns.night import matrix
+from splitbrain.harness.campaigns.nightly import matrix
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.system_under_test.leader_follower.client import StoreClient
@@ -121,7 +121,7 @@ def test_the_summary_of_a_hunt_with_a_failed_run_fails_too(shards, monkeypatch):
     assert run_command("runs summary jobs") == 255
 
 
-def test_a_missing_shard_is_in_the_reports_until_the_night_is_repeated(monkeypatch):
+def test_a_missing_shard_is_in_the_reports_until_the_nightly_is_repeated(monkeypatch):
     seeds = []
 
     def make(case, store):
@@ -129,8 +129,8 @@ def test_a_missing_shard_is_in_the_reports_until_the_night_is_repeated(monkeypat
         return make_here(case, store)
 
     make_cases_here(monkeypatch, make)
-    Path("night.toml").write_text("runs = 2\n[[configurations]]\n")
-    assert run_command(f"nightly night.toml {SHORT} --seed 5 --shard 1/2 --store jobs") == 0
+    Path("nightly.toml").write_text("runs = 2\n[[configurations]]\n")
+    assert run_command(f"nightly nightly.toml {SHORT} --seed 5 --shard 1/2 --store jobs") == 0
     for number in (1, 2):
         assert run_command(f"run {SHORT} --runs 1 --shard {number}/2 --store jobs") == 0
     assert seeds == [5, 1]
@@ -138,7 +138,7 @@ def test_a_missing_shard_is_in_the_reports_until_the_night_is_repeated(monkeypat
     assert "shard 2/2 is missing" in Path("first/nights/latest.md").read_text()
     assert read_suite("first/nights/latest.xml")["errors"] == "1"
 
-    assert run_command(f"nightly night.toml {SHORT} --seed 7 --store jobs") == 0
+    assert run_command(f"nightly nightly.toml {SHORT} --seed 7 --store jobs") == 0
     assert run_command("runs summary jobs --store second") == 0
 
 
@@ -173,16 +173,16 @@ def make_job(name, *manifests):
 )
 def test_the_manifests_beside_a_good_first_shard_decide_the_exit_codes(manifests, excuses_findings, codes):
     gaps = find_gaps(
-        NightEvidence([make_job("jobs", make_manifest(1, 1), *manifests)], excuses_findings=excuses_findings)
+        NightlyEvidence([make_job("jobs", make_manifest(1, 1), *manifests)], excuses_findings=excuses_findings)
     )
     assert [gap.exit_code for gap in gaps] == codes
 
 
-def test_a_night_with_other_seeds_replaces_a_killed_one_only_in_its_store():
-    killed = make_manifest(1, 1, "a", series="night", count=1, is_complete=False)
-    later = make_manifest(1, 2, "b", series="night", count=1)
-    assert not find_gaps(NightEvidence([make_job("one", killed, later)]))
-    gaps = find_gaps(NightEvidence([make_job("one", killed), make_job("two", later)]))
+def test_a_nightly_with_other_seeds_replaces_a_killed_one_only_in_its_store():
+    killed = make_manifest(1, 1, "a", series="nightly", count=1, is_complete=False)
+    later = make_manifest(1, 2, "b", series="nightly", count=1)
+    assert not find_gaps(NightlyEvidence([make_job("one", killed, later)]))
+    gaps = find_gaps(NightlyEvidence([make_job("one", killed), make_job("two", later)]))
     assert [gap.clause for gap in gaps] == ["job one is unfinished"]
 
 
@@ -211,28 +211,28 @@ def test_a_test_needs_a_seed(count, pytestconfig):
         pytestconfig._parser.parse_known_args([f"--splitbrain-seeds={count}"])
 
 
-# ── nights ───────────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── nightly runs ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
 TINY = "nodes = 3, seed = 1, time_limit_s = 0.3, quiet_s = 0.2, concurrency = 3, nemesis = []"
 
 
-def test_a_night_names_the_hunt_whose_round_failed(monkeypatch, capsys):
+def test_a_nightly_names_the_hunt_whose_round_failed(monkeypatch, capsys):
     def make(self, _context):
         if self.number == 2:
             return CaseResult(outcome="infrastructure", reason="The server did not start.")
         return CaseResult(outcome="valid", is_decided=True)
 
     monkeypatch.setattr(Round, "make", make)
-    Path("night.toml").write_text(f"[[hunts]]\nrounds = 3\nplan = {{ {TINY} }}\n")
-    for words in ("nightly night.toml", "runs summary store --store all"):
+    Path("nightly.toml").write_text(f"[[hunts]]\nrounds = 3\nplan = {{ {TINY} }}\n")
+    for words in ("nightly nightly.toml", "runs summary store --store all"):
         assert run_command(words) == 2
         assert "1 of the 3 rounds of this hunt failed. Round 2: The server did not start." in capsys.readouterr().out
 
 
-def test_a_night_names_the_load_that_proves_nothing(capsys):
+def test_a_nightly_names_the_load_that_proves_nothing(capsys):
     loads = "[[configurations]]\nrate = 150\n[[configurations]]\nrate = 10\n"
-    Path("night.toml").write_text(f"plan = {{ {TINY} }}\n{loads}")
-    assert run_command("nightly night.toml") == 2
+    Path("nightly.toml").write_text(f"plan = {{ {TINY} }}\n{loads}")
+    assert run_command("nightly nightly.toml") == 2
     assert "why: With rate 10: " in capsys.readouterr().out
 
 

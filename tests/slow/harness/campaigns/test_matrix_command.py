@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.guarantees.table import GuaranteeStatus
 from splitbrain.harness.campaigns.cases import CaseResult
-from splitbrain.harness.campaigns.night import matrix as rows
+from splitbrain.harness.campaigns.nightly import matrix as rows
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.resolve import select
 from tests.support.campaigns import make_cases_here, make_here
@@ -32,14 +32,14 @@ def matrix(tmp_path, capsys, monkeypatch):
     return run
 
 
-def list_rows(night):
-    return [(row["expect"], row["outcomes"], row["exit_code"]) for row in night["configurations"]]
+def list_rows(nightly):
+    return [(row["expect"], row["outcomes"], row["exit_code"]) for row in nightly["configurations"]]
 
 
 def test_a_row_may_break_what_it_does_not_guarantee(matrix) -> None:
-    code, night = matrix("--only", FOLLOWERS, "--time-limit", "6")
-    assert code == night["exit_code"] == 0
-    assert list_rows(night) == [("may break", {"violation": 1}, 0)]
+    code, nightly = matrix("--only", FOLLOWERS, "--time-limit", "6")
+    assert code == nightly["exit_code"] == 0
+    assert list_rows(nightly) == [("may break", {"violation": 1}, 0)]
 
 
 def test_a_guarantee_that_is_not_kept_is_a_failure_and_its_run_is_kept(matrix, monkeypatch) -> None:
@@ -48,16 +48,16 @@ def test_a_guarantee_that_is_not_kept_is_a_failure_and_its_run_is_kept(matrix, m
     wished = msgspec.structs.replace(row, guarantees=row.guarantees | {"read-your-writes": wish})
     monkeypatch.setattr(rows, "choose_cells", lambda *_: [wished])
     monkeypatch.setattr(type(select({}).system.guarantees), "guarantee", lambda *_: wish)
-    code, night = matrix("--time-limit", "6")
+    code, nightly = matrix("--time-limit", "6")
     assert code == 1
-    assert list_rows(night) == [("may break", {"violation": 1}, 1)]
-    assert main(["check", night["results"][0]["run"], "--json"]) == 1
+    assert list_rows(nightly) == [("may break", {"violation": 1}, 1)]
+    assert main(["check", nightly["results"][0]["run"], "--json"]) == 1
 
 
 def test_a_row_whose_sessions_stay_with_the_leader_is_decided(matrix) -> None:
-    code, night = matrix("--only", LEADER_ONLY)
+    code, nightly = matrix("--only", LEADER_ONLY)
     assert code == 0
-    assert list_rows(night) == [("holds", {"untested": 1}, 0)]
+    assert list_rows(nightly) == [("holds", {"untested": 1}, 0)]
 
 
 def test_a_row_without_enough_operations_is_not_decided(matrix) -> None:

@@ -1,4 +1,4 @@
-"""The shards of a night, merged with `splitbrain runs summary`, equal the whole night."""
+"""The shards of a nightly run, merged with `splitbrain runs summary`, equal the whole nightly run."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from splitbrain.harness.cli import main
 from splitbrain.history.files import digest_of
 from tests.support.campaigns import make_cases_here
 
-NIGHT = """
+NIGHTLY = """
 runs = 3
 faults = [["partition"], ["kill"]]
 [plan]
@@ -38,9 +38,9 @@ options = { bug = "no-fencing" }
 
 
 @pytest.fixture(autouse=True)
-def night(tmp_path, monkeypatch):
+def nightly(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    Path("night.toml").write_text(NIGHT)
+    Path("nightly.toml").write_text(NIGHTLY)
     make_cases_here(monkeypatch)
 
 
@@ -49,7 +49,7 @@ def runs_of(store):
     runs = []
     for record in index.read(Path(store)):
         history = digest_of(Run(Path(store, record.run)).history_path)
-        runs.append((msgspec.structs.replace(record, run="", at="", night="").to_line(), history))
+        runs.append((msgspec.structs.replace(record, run="", at="", nightly="").to_line(), history))
     return sorted(runs)
 
 
@@ -57,11 +57,11 @@ def findings(output):
     return [line for line in output.splitlines() if not line.startswith("summary")]
 
 
-def test_twenty_shards_equal_the_whole_night_and_a_missing_one_is_noticed(capsys):
-    assert main(["nightly", "night.toml", "--store", "whole"]) == 1
+def test_twenty_shards_equal_the_whole_nightly_and_a_missing_one_is_noticed(capsys):
+    assert main(["nightly", "nightly.toml", "--store", "whole"]) == 1
     whole = capsys.readouterr().out
     jobs = [f"jobs/{number}" for number in range(1, 21)]
-    codes = [main(["nightly", "night.toml", "--shard", f"{n}/20", "--store", job]) for n, job in enumerate(jobs, 1)]
+    codes = [main(["nightly", "nightly.toml", "--shard", f"{n}/20", "--store", job]) for n, job in enumerate(jobs, 1)]
     assert codes[18:] == [0, 0]
     assert capsys.readouterr().err.count("has nothing to run") == 2
 
@@ -78,11 +78,11 @@ def test_twenty_shards_equal_the_whole_night_and_a_missing_one_is_noticed(capsys
     assert f"shard {codes.index(1) + 1}/20" in capsys.readouterr().out
 
 
-def test_shards_that_share_a_store_share_a_night_until_one_is_repeated():
-    def nights_after(*numbers):
+def test_shards_that_share_a_store_share_a_nightly_until_one_is_repeated():
+    def nightlies_after(*numbers):
         for number in numbers:
-            main(["nightly", "night.toml", "--shard", f"{number}/18", "--store", "store"])
-        return len({record.night for record in index.read(Path("store"))})
+            main(["nightly", "nightly.toml", "--shard", f"{number}/18", "--store", "store"])
+        return len({record.nightly for record in index.read(Path("store"))})
 
-    assert nights_after(1, 2) == 1
-    assert nights_after(1, 2) == 2
+    assert nightlies_after(1, 2) == 1
+    assert nightlies_after(1, 2) == 2

@@ -28,7 +28,7 @@ for command in (
     "run --dry-run",
     "run --matrix --dry-run",
     "hunt --runs 1 --run-time 4 --rate 50 --seed 1 --jobs 1",
-    "nightly night.toml --jobs 1",
+    "nightly nightly.toml --jobs 1",
     "demo anomalies --list",
 ):
     assert main(command.split()) == 0, command
@@ -39,7 +39,7 @@ assert main(["run", "postgres"]) == 254
 def test_commands_work_while_every_driver_is_broken_in_another_way(tmp_path):
     for driver in registry.DRIVERS:
         (tmp_path / f"{driver}.py").write_text(BROKEN[driver])
-    (tmp_path / "night.toml").write_text("seed = 1\ntime_limit_s = 1\nnemesis = []\n")
+    (tmp_path / "nightly.toml").write_text("seed = 1\ntime_limit_s = 1\nnemesis = []\n")
     environment = {**os.environ, "PYTHONPATH": str(tmp_path), "SPLITBRAIN_STORE": str(tmp_path / "store")}
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM], cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=300

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness import cli
-from splitbrain.harness.campaigns.night import known_anomalies as entries
+from splitbrain.harness.campaigns.nightly import known_anomalies as entries
 from tests.support.made_entries import write_entry
 
 

@@ -43,8 +43,8 @@ def test_many_runs_do_not_pass_without_their_reports(tmp_path):
 
 def test_a_nightly_run_only_warns_about_an_index_page_that_is_not_ours(tmp_path):
     (tmp_path / "index.html").write_text("mine")
-    (tmp_path / "night.toml").write_text("runs = 1\n[[configurations]]\n")
-    process = run_python(tmp_path, "-m", "splitbrain", "nightly", "night.toml", *SHORT_RUN, "--store", ".")
+    (tmp_path / "nightly.toml").write_text("runs = 1\n[[configurations]]\n")
+    process = run_python(tmp_path, "-m", "splitbrain", "nightly", "nightly.toml", *SHORT_RUN, "--store", ".")
     assert process.returncode == 0, process.stderr
     assert "was not written by splitbrain" in process.stderr
     assert (tmp_path / "index.html").read_text() == "mine"

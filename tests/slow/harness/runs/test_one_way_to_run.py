@@ -140,10 +140,10 @@ def plug_in(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
 
 @pytest.fixture(scope="module")
-def night(plug_in: None, tmp_path_factory: pytest.TempPathFactory) -> list[Run]:
-    """The runs of one night, with a configuration for each variation."""
-    directory = tmp_path_factory.mktemp("night")
-    file = directory / "night.toml"
+def nightly(plug_in: None, tmp_path_factory: pytest.TempPathFactory) -> list[Run]:
+    """The runs of one nightly run, with a configuration for each variation."""
+    directory = tmp_path_factory.mktemp("nightly")
+    file = directory / "nightly.toml"
     file.write_text(f"configurations = {to_toml([vary(field)[1] for field in VARIATIONS])}\n")
     main(["nightly", str(file), "--store", str(directory / "store"), "--jobs", "2"])
     return [Run(path) for path in {plan.parent.resolve() for plan in directory.glob("store/*/*/plan.json")}]
@@ -161,7 +161,7 @@ def test_every_field_of_a_plan_is_varied() -> None:
 @pytest.mark.parametrize("field", VARIATIONS)
 @pytest.mark.filterwarnings("ignore:.* does not apply")  # listed faults and operations replace other fields
 def test_a_field_changes_the_run_in_the_same_way_whoever_starts_it(
-    field: str, night: list[Run], tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    field: str, nightly: list[Run], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     plain, varied = vary(field)
     in_python = run_plan(varied)
@@ -178,8 +178,8 @@ def test_a_field_changes_the_run_in_the_same_way_whoever_starts_it(
     assert stored.plan() == resolve(varied).plan
     assert observe_stored(stored) == expected
 
-    [of_night] = [run for run in night if run.plan() == stored.plan()]
-    assert observe_stored(of_night) == expected
+    [of_nightly] = [run for run in nightly if run.plan() == stored.plan()]
+    assert observe_stored(of_nightly) == expected
 
     capsys.readouterr()
     assert main(["replay", str(stored.path), "--json"]) == 0
@@ -201,7 +201,7 @@ options = { replication = "async" }
 """
 
 
-def test_a_run_that_stops_at_a_violation_is_the_same_in_a_replay_and_at_night(
+def test_a_run_that_stops_at_a_violation_is_the_same_in_a_replay_and_at_nightly(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / "stop-on-violation.toml"
@@ -214,5 +214,5 @@ def test_a_run_that_stops_at_a_violation_is_the_same_in_a_replay_and_at_night(
     assert main(["replay", str(by_day.path)]) == 0
     assert capsys.readouterr().out.startswith("violation: the same run again")
 
-    main(["nightly", str(file), "--store", str(tmp_path / "night")])
-    assert observe_stored(Run((tmp_path / "night" / "latest").resolve())) == observe_stored(by_day)
+    main(["nightly", str(file), "--store", str(tmp_path / "nightly")])
+    assert observe_stored(Run((tmp_path / "nightly" / "latest").resolve())) == observe_stored(by_day)

@@ -18,17 +18,17 @@ pytestmark = pytest.mark.browser
 
 def records() -> list[Record]:
     result = []
-    for night in range(12):
-        day = (date(2020, 12, 1) + timedelta(days=night)).isoformat()
+    for nightly in range(12):
+        day = (date(2020, 12, 1) + timedelta(days=nightly)).isoformat()
         for fault in ("kill", "pause"):
             for seed in (1, 2, 3):
-                is_lost = fault == "kill" and night == 11
+                is_lost = fault == "kill" and nightly == 11
                 findings = (
                     (RecordedAnomaly("lost-write", "Acknowledged writes were lost", promised=True),) if is_lost else ()
                 )
                 result.append(
                     Record(
-                        run=f"s/{night}-{fault}-{seed}",
+                        run=f"s/{nightly}-{fault}-{seed}",
                         at=f"{day}T02:00:00+00:00",
                         configuration=RunConfiguration("store", "register", "sim"),
                         faults=(fault,),

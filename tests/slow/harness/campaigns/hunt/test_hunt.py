@@ -408,32 +408,32 @@ def test_a_hunt_says_that_it_had_no_time_for_another_round(monkeypatch, tmp_path
     assert hunt.report.ending == "It ended 8 s before its time limit, because there was no time for another round."
 
 
-# ── in a night ───────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── in a nightly run ──────────────────────────────────────────────────────────────────────────────────────────────────
 
-NIGHT = "[[hunts]]\nrounds = 4\nplan = { nodes = 3 }\n[[hunts]]\nrounds = 4\nplan = { nodes = 5 }\n"
+NIGHTLY = "[[hunts]]\nrounds = 4\nplan = { nodes = 3 }\n[[hunts]]\nrounds = 4\nplan = { nodes = 5 }\n"
 
 
-def test_a_night_reports_what_its_hunts_find(tmp_path, monkeypatch, capsys):
+def test_a_nightly_reports_what_its_hunts_find(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    Path("night.toml").write_text(NIGHT)
+    Path("nightly.toml").write_text(NIGHTLY)
 
     def fail_on_three_nodes(case, _store):
         return violation_result("a") if case.plan.nodes == 3 else valid_result(case)
 
     make_cases_here(monkeypatch, fail_on_three_nodes)
-    assert main(["nightly", "night.toml", "--store", "store", "--fail-on", "new"]) == 1
+    assert main(["nightly", "nightly.toml", "--store", "store", "--fail-on", "new"]) == 1
     records = index.read(Path("store"))
     assert sorted((record.kind, record.runs, record.outcome) for record in records) == [
         ("hunt", 4, "valid"),
         ("hunt", 4, "violation"),
     ]
-    assert len({record.night for record in records}) == 1
+    assert len({record.nightly for record in records}) == 1
     assert "<b>a</b>" in capsys.readouterr().out
 
 
-def test_a_night_that_is_killed_before_a_hunt_has_recorded_that_it_planned_one(tmp_path, monkeypatch):
+def test_a_nightly_that_is_killed_before_a_hunt_has_recorded_that_it_planned_one(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    Path("night.toml").write_text(NIGHT)
+    Path("nightly.toml").write_text(NIGHTLY)
     manifests = []
 
     def read_manifests_once(case, _store):
@@ -442,7 +442,7 @@ def test_a_night_that_is_killed_before_a_hunt_has_recorded_that_it_planned_one(t
         return valid_result(case)
 
     make_cases_here(monkeypatch, read_manifests_once)
-    assert main(["nightly", "night.toml", "--store", "store"]) == 0
+    assert main(["nightly", "nightly.toml", "--store", "store"]) == 0
     assert [manifest["is_complete"] for manifest in manifests] == [False, False]
 
 

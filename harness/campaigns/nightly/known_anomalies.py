@@ -1,4 +1,4 @@
-"""Turns published anomalies of real products into the configurations of a night.
+"""Turns published anomalies of real products into the configurations of a nightly run.
 
 The anomalies are data: one TOML file for each product. Each has a run that shows it, and a control that must hold.
 """
@@ -13,7 +13,7 @@ from typing import Annotated, Final
 import msgspec
 
 from splitbrain.base.errors import UsageError, suggest_name
-from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
+from splitbrain.harness.campaigns.nightly.campaign import NightlyCase, NightlyConfiguration
 from splitbrain.plan import Plan
 
 DIRECTORY: Final = Path(str(files("splitbrain.system_under_test") / "anomalies"))
@@ -96,11 +96,11 @@ def select_entries(names: Sequence[str]) -> list[KnownAnomaly]:
     return [entry for entry in entries if entry.name in names or entry.product in names]
 
 
-def build_configurations(entry: KnownAnomaly, run: Plan, control: Plan, controls: int) -> list[NightConfiguration]:
+def build_configurations(entry: KnownAnomaly, run: Plan, control: Plan, controls: int) -> list[NightlyConfiguration]:
     """Build the two configurations of an entry from the plans of its commands. `controls` runs must be valid."""
-    attempt = NightCase(name=entry.name, plan=run, expect="shows", finds=entry.finds)
-    safe = NightCase(name=f"the control of {entry.name}", plan=control, expect="holds")
+    attempt = NightlyCase(name=entry.name, plan=run, expect="shows", finds=entry.finds)
+    safe = NightlyCase(name=f"the control of {entry.name}", plan=control, expect="holds")
     return [
-        NightConfiguration(attempt, runs=ATTEMPTS, enough=1),
-        NightConfiguration(safe, runs=controls + SPARE_CONTROLS, enough=controls),
+        NightlyConfiguration(attempt, runs=ATTEMPTS, enough=1),
+        NightlyConfiguration(safe, runs=controls + SPARE_CONTROLS, enough=controls),
     ]

@@ -1,4 +1,4 @@
-"""The summary of a night: its first sentence names what is new, in every form."""
+"""The summary of a nightly run: its first sentence names what is new, in every form."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.archive.triage import triage
-from splitbrain.reports.ci.night import render_night_junit, render_night_markdown
+from splitbrain.reports.ci.nightly import render_nightly_junit, render_nightly_markdown
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.structure import Moment
-from splitbrain.reports.html.night_page import render_night
-from splitbrain.reports.night import NightSummary
+from splitbrain.reports.html.nightly_page import render_nightly
+from splitbrain.reports.nightly import NightlySummary
 
 
 def make_record(day: int, fault: str, *anomalies: str, guaranteed: bool = True, decided: int = 1) -> Record:
@@ -36,12 +36,12 @@ def make_record(day: int, fault: str, *anomalies: str, guaranteed: bool = True, 
     )
 
 
-def summary(*records: Record) -> NightSummary:
+def summary(*records: Record) -> NightlySummary:
     counterexample = Counterexample(
         headline="", moments=(Moment(number=1, time_ns=5, form="fault", text="The power <fails>."),)
     )
-    return NightSummary(
-        night="2026-12-02", triage=triage(records), gaps=(), counterexamples={"s/2-kill": counterexample}
+    return NightlySummary(
+        nightly="2026-12-02", triage=triage(records), gaps=(), counterexamples={"s/2-kill": counterexample}
     )
 
 
@@ -54,20 +54,20 @@ NEW = summary(
 
 
 def test_page_markdown_and_junit_begin_with_what_is_new() -> None:
-    page = render_night(NEW).decode()
-    markdown = render_night_markdown(NEW)
+    page = render_nightly(NEW).decode()
+    markdown = render_nightly_markdown(NEW)
     assert "<h1>New: lost-write &lt;happened&gt;</h1>" in page
     assert "The power &lt;fails&gt;." in page
     assert markdown.startswith("## New: lost-write &#60;happened&#62;\n")
-    assert "1 combination of the night before did not run." in markdown
-    suite = ElementTree.fromstring(render_night_junit(NEW))[0]
+    assert "1 combination of the nightly run before did not run." in markdown
+    suite = ElementTree.fromstring(render_nightly_junit(NEW))[0]
     assert suite.get("tests") == "2"
     assert suite.get("failures") == "1"
     assert suite.get("skipped") == "1"
 
 
 @pytest.mark.parametrize(
-    ("night", "headline", "on_any", "on_new"),
+    ("nightly", "headline", "on_any", "on_new"),
     [
         (NEW, "New: lost-write <happened>", 1, 1),
         (
@@ -87,22 +87,24 @@ def test_page_markdown_and_junit_begin_with_what_is_new() -> None:
         ),
     ],
 )
-def test_the_exit_code_follows_what_should_fail(night: NightSummary, headline: str, on_any: int, on_new: int) -> None:
-    assert night.headline == headline
-    assert night.exit_code("any") == on_any
-    assert night.exit_code("new") == on_new
-    assert (b"<error " in render_night_junit(night)) == (on_any == 2)
+def test_the_exit_code_follows_what_should_fail(
+    nightly: NightlySummary, headline: str, on_any: int, on_new: int
+) -> None:
+    assert nightly.headline == headline
+    assert nightly.exit_code("any") == on_any
+    assert nightly.exit_code("new") == on_new
+    assert (b"<error " in render_nightly_junit(nightly)) == (on_any == 2)
 
 
 def test_the_page_names_what_changed_and_what_did_not_run() -> None:
     good = replace(make_record(1, "kill"), versions={"etcd": "3.5"})
     bad = replace(make_record(2, "kill", "lost"), versions={"etcd": "3.6"})
-    page = render_night(summary(good, make_record(1, "clock"), bad)).decode()
+    page = render_nightly(summary(good, make_record(1, "clock"), bad)).decode()
     assert "etcd from 3.5 to 3.6" in page
     assert "<td>clock</td>" in page
 
 
-def test_a_run_with_a_violation_proved_nothing_only_if_that_fails_the_night() -> None:
+def test_a_run_with_a_violation_proved_nothing_only_if_that_fails_the_nightly() -> None:
     tonight = make_record(2, "kill", "lost-write", decided=0)
     assert summary(tonight).lead == "1 run of 1 combination. 1 combination had a violation."
     again = summary(make_record(1, "kill", "lost-write"), tonight)
@@ -114,5 +116,5 @@ def test_the_page_shows_a_combination_with_more_failed_than_decided_runs() -> No
     violation_without_coverage = make_record(2, "kill", "lost-write", decided=0)
     another = replace(violation_without_coverage, run="s/another")
     valid = replace(make_record(2, "kill"), run="s/valid")
-    page = render_night(summary(violation_without_coverage, another, valid)).decode()
+    page = render_nightly(summary(violation_without_coverage, another, valid)).decode()
     assert '<td class="num">2 of 2</td>' in page

@@ -1,4 +1,4 @@
-"""`expect` and `finds` of a night's configuration decide what its summary accepts."""
+"""`expect` and `finds` of a nightly run's configuration decide what its summary accepts."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.archive import index
 from splitbrain.checkers.durability.checker import Durability
-from splitbrain.harness.campaigns.night.file import WrittenConfiguration
+from splitbrain.harness.campaigns.nightly.file import WrittenConfiguration
 from splitbrain.harness.cli import main
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.campaigns import make_cases_here
@@ -28,9 +28,9 @@ def work_in_tmp_path(tmp_path, monkeypatch):
     make_cases_here(monkeypatch)
 
 
-def run_night(configuration, expectation, runs=1):
-    Path("night.toml").write_text(f"runs = {runs}\n{PLAN}\n[[configurations]]\n{configuration}\n{expectation}\n")
-    return main(["nightly", "night.toml"])
+def run_nightly(configuration, expectation, runs=1):
+    Path("nightly.toml").write_text(f"runs = {runs}\n{PLAN}\n[[configurations]]\n{configuration}\n{expectation}\n")
+    return main(["nightly", "nightly.toml"])
 
 
 @pytest.mark.parametrize(
@@ -46,19 +46,19 @@ def run_night(configuration, expectation, runs=1):
     ],
     ids=["weak", "weak holds", "safe holds", "bug shows", "safe shows", "weak shows another", "bug shows another"],
 )
-def test_a_night_and_the_summary_of_its_store_follow_the_expectation(configuration, expectation, code, said, capsys):
-    assert run_night(configuration, expectation) == code
+def test_a_nightly_and_the_summary_of_its_store_follow_the_expectation(configuration, expectation, code, said, capsys):
+    assert run_nightly(configuration, expectation) == code
     assert said in capsys.readouterr().out
     assert main(["runs", "summary", "store", "--store", "merged"]) == code
 
 
 def test_the_first_run_that_shows_the_anomaly_is_the_last():
-    assert run_night(WEAK, SHOWS, runs=5) == 0
+    assert run_nightly(WEAK, SHOWS, runs=5) == 0
     assert len(index.read(Path("store"))) == 1
 
 
-def test_a_run_that_is_checked_again_keeps_what_its_night_expects():
-    assert run_night(WEAK, 'expect = "holds"') == 1
+def test_a_run_that_is_checked_again_keeps_what_its_nightly_expects():
+    assert run_nightly(WEAK, 'expect = "holds"') == 1
     assert main(["check", "store/latest", "--json"]) == 1
     assert main(["runs", "summary", "store", "--store", "merged"]) == 1
 
@@ -75,7 +75,7 @@ def test_finds_may_name_an_anomaly_that_only_the_check_reports():
 
 
 def test_a_run_that_may_stop_goes_on_after_an_allowed_anomaly_and_is_evidence():
-    assert run_night(WEAK, "stop_on_violation = true") == 0
+    assert run_nightly(WEAK, "stop_on_violation = true") == 0
 
 
 @pytest.mark.parametrize("how", ["raises", "names no anomaly"])
@@ -87,4 +87,4 @@ def test_an_allowed_anomaly_does_not_hide_a_checker_that_fails(how, monkeypatch)
 
     checkers = 'check = ["read-your-writes", "durability"]'
     monkeypatch.setattr(Durability, "check", check)
-    assert run_night(WEAK, checkers) == 2
+    assert run_nightly(WEAK, checkers) == 2

@@ -1,8 +1,8 @@
 """Makes the runs of some configurations, each with one seed after another, and says whether they went as expected.
 
-case = NightCase(name="etcd", plan=plan, expect="holds")
-night = Night([NightConfiguration(case, runs=20)])
-run_campaign(night, workers, store).finish(night.exit_code)
+case = NightlyCase(name="etcd", plan=plan, expect="holds")
+nightly run = Nightly([NightlyConfiguration(case, runs=20)])
+run_campaign(nightly run, workers, store).finish(nightly.exit_code)
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from splitbrain.archive import index
-from splitbrain.archive.record import Expect, Record, name_faults, name_night
+from splitbrain.archive.record import Expect, Record, name_faults, name_nightly
 from splitbrain.base import clock
 from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.options import WHOLE, Shard
@@ -34,17 +34,17 @@ from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Result
 
 SUMMARY_CODES: Final = (SURPRISE_CODE, INCONCLUSIVE_CODE, FAILED_CODE)
-"""The exit codes that the summary of a named night recomputes, from the known findings and the earlier nights."""
+"""The exit codes that the summary of a named nightly run recomputes, from the known findings and the earlier nightly runs."""
 
 
 @dataclass(frozen=True, kw_only=True)
-class NightCase(Case[None]):
-    """One run of a night.
+class NightlyCase(Case[None]):
+    """One run of a nightly run.
 
     Attributes:
         expect: What it should show.
         finds: With "shows": kinds of anomalies, of which it should show one.
-        configuration: The place of its configuration in the night, from 0.
+        configuration: The place of its configuration in the nightly run, from 0.
     """
 
     expect: Expect = "may break"
@@ -75,13 +75,13 @@ class NightCase(Case[None]):
 
     def complete_record(self, record: Record) -> Record:
         # A summary also covers the other runs of its day. What their commands expected must not change its verdict.
-        if not record.night:
+        if not record.nightly:
             return record
         return msgspec.structs.replace(record, expect=self.expect, finds=self.finds)
 
 
 @dataclass(frozen=True)
-class NightConfiguration:
+class NightlyConfiguration:
     """One plan with several seeds.
 
     Attributes:
@@ -92,7 +92,7 @@ class NightConfiguration:
         targets: What the faults of the first, second, ... run aim at; empty for the plan's target in every run.
     """
 
-    case: NightCase
+    case: NightlyCase
     runs: int
     enough: int = 0
     targets: tuple[str, ...] = ()
@@ -115,7 +115,7 @@ class ConfigurationRuns:
         tally: Those that have ended.
     """
 
-    configuration: NightConfiguration
+    configuration: NightlyConfiguration
     numbers: range
     begun: int = 0
     tally: RunTally = field(default_factory=RunTally)
@@ -137,7 +137,7 @@ class ConfigurationRuns:
         return self.tally.decided + under_way < enough
 
 
-class Night(Campaign):
+class Nightly(Campaign):
     """One shard of the runs of some configurations. `on_run` gets each case with its result, in order.
 
     Attributes:
@@ -148,9 +148,9 @@ class Night(Campaign):
 
     def __init__(
         self,
-        configurations: Sequence[NightConfiguration],
+        configurations: Sequence[NightlyConfiguration],
         shard: Shard = WHOLE,
-        on_run: Callable[[NightCase, CaseResult[None]], None] = lambda _case, _result: None,
+        on_run: Callable[[NightlyCase, CaseResult[None]], None] = lambda _case, _result: None,
     ) -> None:
         self.shard = shard
         self.parts = _select_runs(configurations, shard)
@@ -166,7 +166,7 @@ class Night(Campaign):
         """The most urgent exit code of its configurations."""
         return pick_most_urgent(*(part.exit_code for part in self.parts))
 
-    def next_case(self) -> NightCase | None:
+    def next_case(self) -> NightlyCase | None:
         for position, part in enumerate(self.parts):
             if part.needs_run():
                 plan = part.configuration.build_plan(part.numbers[part.begun])
@@ -174,15 +174,15 @@ class Night(Campaign):
                 return replace(part.configuration.case, plan=plan, configuration=position)
         return None
 
-    def add(self, case: NightCase, result: CaseResult[None]) -> None:
+    def add(self, case: NightlyCase, result: CaseResult[None]) -> None:
         self.parts[case.configuration].tally.add(result)
         self._on_run(case, result)
 
     def choose_name(self, store: Path, hunted: Sequence[tuple[tuple[str, str], int]] = ()) -> None:
-        """Give the night its name in a store. A summary then checks it, and compares it with the nights before.
+        """Give the nightly run its name in a store. A summary then checks it, and compares it with the nightly runs before.
 
         Args:
-            hunted: The combination and the first seed of each hunt that belongs to the night.
+            hunted: The combination and the first seed of each hunt that belongs to the nightly run.
         """
         planned = []
         for part in self.parts:
@@ -192,9 +192,9 @@ class Night(Campaign):
         combinations = {find_combination(configuration.case.plan) for configuration in self._configurations}
         combinations |= {combination for combination, _seed in hunted}
         # Shards may share a store. Another shard's runs of these combinations have other seeds, and are part of the
-        # same night.
+        # same nightly run.
         own_seeds = None if self.shard == WHOLE else {*planned, *hunted}
-        self.night = name_night(clock.utc_now(), combinations, index.read(store, verify=True), own_seeds)
+        self.nightly = name_nightly(clock.utc_now(), combinations, index.read(store, verify=True), own_seeds)
         self.planned = tuple((", ".join(combination), seed) for combination, seed in planned)
         self.series = identify([_describe(configuration, seed=0) for configuration in self._configurations])
         self.provisional_codes = SUMMARY_CODES
@@ -205,7 +205,7 @@ def find_combination(plan: Plan) -> tuple[str, str]:
     return configuration_of(plan).key, name_faults(plan.nemesis)
 
 
-def _select_runs(configurations: Sequence[NightConfiguration], shard: Shard) -> list[ConfigurationRuns]:
+def _select_runs(configurations: Sequence[NightlyConfiguration], shard: Shard) -> list[ConfigurationRuns]:
     """Give the runs to the shards in turn, and return this shard's.
 
     With 3 runs of each configuration, shard 2/2 gets run 1 of the first, and runs 0 and 2 of the second.
@@ -226,7 +226,7 @@ def _select_runs(configurations: Sequence[NightConfiguration], shard: Shard) -> 
     return parts
 
 
-def _describe(configuration: NightConfiguration, **changes: int) -> tuple[object, ...]:
+def _describe(configuration: NightlyConfiguration, **changes: int) -> tuple[object, ...]:
     """Return all that determines a configuration's runs, with these changes to its plan."""
     case = configuration.case
     plan = msgspec.structs.replace(case.plan.masked(), **changes)

@@ -1,4 +1,4 @@
-"""Renders a night for CI servers: as Markdown for the job's page, as annotations, and as JUnit."""
+"""Renders a nightly run for CI servers: as Markdown for the job's page, as annotations, and as JUnit."""
 
 from __future__ import annotations
 
@@ -10,13 +10,20 @@ from xml.etree import ElementTree
 from splitbrain.archive.triage import STATES, URGENT, TriagedFinding
 from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.ci.markdown import escape_markdown
-from splitbrain.reports.night import DETAIL_MAX, SEEN, NightCombination, NightSummary, describe_place, format_frequency
+from splitbrain.reports.nightly import (
+    DETAIL_MAX,
+    SEEN,
+    NightlyCombination,
+    NightlySummary,
+    describe_place,
+    format_frequency,
+)
 from splitbrain.reports.text import format_json, sanitize
 
 _ROWS_MAX: Final = 200
 
 
-def render_night_markdown(summary: NightSummary) -> str:
+def render_nightly_markdown(summary: NightlySummary) -> str:
     """Render the headline, links to the pages, the gaps in the evidence, and a table of all findings."""
     lines = [f"## {escape_markdown(summary.headline)}", "", escape_markdown(summary.lead), ""]
     if summary.url:
@@ -37,7 +44,7 @@ def render_night_markdown(summary: NightSummary) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _list_rows(summary: NightSummary) -> Iterator[tuple[str, ...]]:
+def _list_rows(summary: NightlySummary) -> Iterator[tuple[str, ...]]:
     for finding in summary.triage.of(*STATES):
         cells = (
             finding.word,
@@ -52,7 +59,7 @@ def _list_rows(summary: NightSummary) -> Iterator[tuple[str, ...]]:
         yield *map(escape_markdown, cells), run
 
 
-def _link(summary: NightSummary, page: str) -> str:
+def _link(summary: NightlySummary, page: str) -> str:
     """Return the address of a page of the store; "" if the store is not published."""
     if not summary.url:
         return ""
@@ -60,18 +67,21 @@ def _link(summary: NightSummary, page: str) -> str:
     return f"{store_url}/{quote(page)}"
 
 
-def _link_run(summary: NightSummary, finding: TriagedFinding) -> str:
+def _link_run(summary: NightlySummary, finding: TriagedFinding) -> str:
     record = finding.example
     if not record.page:
         return ""
     return _link(summary, f"{record.run}/{record.page}")
 
 
-def _link_overviews(summary: NightSummary) -> list[tuple[str, str]]:
-    return [("This night", _link(summary, f"nights/{summary.night}.html")), ("All runs", _link(summary, "index.html"))]
+def _link_overviews(summary: NightlySummary) -> list[tuple[str, str]]:
+    return [
+        ("This nightly run", _link(summary, f"nights/{summary.nightly}.html")),
+        ("All runs", _link(summary, "index.html")),
+    ]
 
 
-def render_github_annotations(summary: NightSummary) -> str:
+def render_github_annotations(summary: NightlySummary) -> str:
     """Render workflow commands: an error for each gap and new finding, a warning for other urgent findings."""
     lines = []
     for gap in summary.gaps:
@@ -91,7 +101,7 @@ def _format_annotation(level: str, state: str, text: str) -> str:
     return f"::{level} title=splitbrain ({state})::{escaped}\n"
 
 
-def render_gitlab_annotations(summary: NightSummary) -> bytes:
+def render_gitlab_annotations(summary: NightlySummary) -> bytes:
     """Render the report `artifacts:reports:annotations`: links that GitLab shows beside the job's log."""
     links = _link_overviews(summary)
     for finding in summary.triage.of(*URGENT)[:_ROWS_MAX]:
@@ -101,14 +111,14 @@ def render_gitlab_annotations(summary: NightSummary) -> bytes:
     return format_json({"splitbrain": annotations}).encode()
 
 
-def render_night_junit(summary: NightSummary) -> bytes:
+def render_nightly_junit(summary: NightlySummary) -> bytes:
     """Render one case for each gap, and one for each configuration and fault.
 
     Known findings and untested guarantees are skipped cases, so that a server shows only what needs a look as failed.
     """
     combinations = summary.combinations()
     tests = len(summary.gaps) + sum(1 + len(combination.untested) for combination in combinations)
-    suite = ElementTree.Element("testsuite", name=f"splitbrain {summary.night}", tests=str(tests))
+    suite = ElementTree.Element("testsuite", name=f"splitbrain {summary.nightly}", tests=str(tests))
     for gap in summary.gaps:
         case = ElementTree.SubElement(suite, "testcase", classname="not shown", name=sanitize(gap.subject))
         error = ElementTree.SubElement(case, "error", message=sanitize(gap.clause), type=gap.state)
@@ -123,7 +133,7 @@ def render_night_junit(summary: NightSummary) -> bytes:
     return serialize_suite(suite, root_attributes={})
 
 
-def _add_case(suite: ElementTree.Element, combination: NightCombination) -> None:
+def _add_case(suite: ElementTree.Element, combination: NightlyCombination) -> None:
     seconds = sum(record.duration_s for record in combination.records)
     case = ElementTree.SubElement(
         suite,
@@ -140,7 +150,7 @@ def _add_case(suite: ElementTree.Element, combination: NightCombination) -> None
         _add_findings(case, combination)
 
 
-def _add_findings(case: ElementTree.Element, combination: NightCombination) -> None:
+def _add_findings(case: ElementTree.Element, combination: NightlyCombination) -> None:
     findings = combination.findings
     worst = min(findings, key=lambda finding: STATES.index(finding.state))
     message = sanitize(f"{worst.word}: {worst.headline}")

@@ -1,4 +1,4 @@
-"""The pages of two real nights, the second with a planted bug: what they link to and show, and what axe finds."""
+"""The pages of two real nightly runs, the second with a planted bug: what they link to and show, and what axe finds."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_links_lead_from_the_index_to_the_logs_and_messages_of_what_is_new(watched, store: Path) -> None:
     opened = watched()
     page = opened.open(store / "index.html", timeline=False)
-    assert "2 runs in 2 nights" in page.inner_text("main")
-    page.get_by_role("link", name="Last night’s summary").click()
+    assert "2 runs in 2 nightly runs" in page.inner_text("main")
+    page.get_by_role("link", name="Last nightly run’s summary").click()
     page.wait_for_url("**/latest.html")
     assert page.inner_text("h1").startswith("New: acknowledged writes were lost") and page.is_visible(".picture")
     page.get_by_role("link", name="Open the run").first.click()

@@ -1,4 +1,4 @@
-"""Renders the page of one night: what is new with its counterexample, then what is open or flaky, then every configuration."""
+"""Renders the page of one nightly run: what is new with its counterexample, then what is open or flaky, then every configuration."""
 
 from __future__ import annotations
 
@@ -9,34 +9,34 @@ from typing import Any
 from markupsafe import Markup
 
 from splitbrain.archive.triage import STATES, TriagedFinding, estimate_share
-from splitbrain.reports.ci.night import render_night_markdown
-from splitbrain.reports.html.index_page import STATE_LABELS, describe_finding, format_night, link_to_run
+from splitbrain.reports.ci.nightly import render_nightly_markdown
+from splitbrain.reports.html.index_page import STATE_LABELS, describe_finding, format_nightly, link_to_run
 from splitbrain.reports.html.picture import draw_counterexample
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, format_share, group
-from splitbrain.reports.night import DETAIL_MAX, NightCombination, NightSummary, find_longest_outage_s
+from splitbrain.reports.nightly import DETAIL_MAX, NightlyCombination, NightlySummary, find_longest_outage_s
 from splitbrain.reports.text import SENTENCE_LIMIT, sanitize
 
 
-def render_night(summary: NightSummary) -> bytes:
-    """Render the page of a night, to be saved in a subdirectory of the store."""
+def render_nightly(summary: NightlySummary) -> bytes:
+    """Render the page of a nightly run, to be saved in a subdirectory of the store."""
     counts = Counter(finding.state for finding in summary.triage.findings)
     findings = _describe_findings(summary)
     return render_page(
-        "night.html",
+        "nightly.html",
         summary=summary,
-        day=format_night(summary.night),
+        day=format_nightly(summary.nightly),
         counts=[(state, counts[state]) for state in STATES if counts[state]],
         gaps=[(gap.state, sanitize(gap.subject), sanitize(gap.detail, DETAIL_MAX)) for gap in summary.gaps],
         new=[finding for finding in findings if finding["state"] == "new"],
         others=[finding for finding in findings if finding["state"] != "new"],
         combinations=[_describe_combination(combination) for combination in summary.combinations()],
-        markdown=render_night_markdown(summary),
+        markdown=render_nightly_markdown(summary),
         words=STATE_LABELS,
     )
 
 
-def _describe_findings(summary: NightSummary) -> list[dict[str, Any]]:
+def _describe_findings(summary: NightlySummary) -> list[dict[str, Any]]:
     file_options = ["--store", summary.store, "--known", summary.known]
     untold_counterexamples = dict(summary.counterexamples)
     descriptions = []
@@ -72,7 +72,7 @@ def _describe_changes(finding: TriagedFinding) -> str:
     return sanitize(f"Changed since the last good run: {'; '.join(changes)}.", SENTENCE_LIMIT)
 
 
-def _describe_combination(combination: NightCombination) -> dict[str, Any]:
+def _describe_combination(combination: NightlyCombination) -> dict[str, Any]:
     decided = sum(record.decided for record in combination.records)
     runs = max(decided, combination.failed)  # a run that lacks coverage can fail without counting as decided
     outage_s = find_longest_outage_s(combination.records)

@@ -1,4 +1,4 @@
-"""The description of a night becomes one plan for each configuration, fault and seed."""
+"""The description of a nightly run becomes one plan for each configuration, fault and seed."""
 
 from __future__ import annotations
 
@@ -8,26 +8,26 @@ from pathlib import Path
 import pytest
 
 from splitbrain.base.errors import PlanError, UsageError
-from splitbrain.harness.campaigns.night.campaign import Night
-from splitbrain.harness.campaigns.night.file import SEEDS_A_NIGHT, first_seed, read_night
+from splitbrain.harness.campaigns.nightly.campaign import Nightly
+from splitbrain.harness.campaigns.nightly.file import SEEDS_A_NIGHTLY, first_seed, read_nightly
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.nightly import parse_configurations
 from tests.support import ROOT
 
 
-def list_plans(night, words, seed, shard=WHOLE):
-    configurations = [written.resolve(night.runs) for written in parse_configurations(night, Path(), words, seed)]
-    campaign = Night(configurations, shard)
+def list_plans(nightly, words, seed, shard=WHOLE):
+    configurations = [written.resolve(nightly.runs) for written in parse_configurations(nightly, Path(), words, seed)]
+    campaign = Nightly(configurations, shard)
     return [case.plan for case in iter(campaign.next_case, None)]
 
 
-def test_a_night_has_every_configuration_under_every_fault_with_seeds_of_its_own(
+def test_a_nightly_has_every_configuration_under_every_fault_with_seeds_of_its_own(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.delenv("SPLITBRAIN_SEED", raising=False)
-    night = read_night(ROOT / "examples" / "nightly.toml")
-    plans = list_plans(night, ["--bug", "no-fencing"], first_seed(date(2026, 12, 18)))
+    nightly = read_nightly(ROOT / "examples" / "nightly.toml")
+    plans = list_plans(nightly, ["--bug", "no-fencing"], first_seed(date(2026, 12, 18)))
     expected = {
         ("register", ("partition",), "quorum"),
         ("register", ("kill",), "quorum"),
@@ -40,21 +40,21 @@ def test_a_night_has_every_configuration_under_every_fault_with_seeds_of_its_own
     assert len(plans) == 2 * len(expected)  # two seeds each
     assert {plan.options["bug"] for plan in plans} == {"no-fencing"}
     assert {plan.nodes for plan in plans} == {3}
-    assert {plan.nodes for plan in list_plans(night, ["--nodes", "7"], 1)} == {7}
-    later = list_plans(night, [], first_seed(date(2026, 12, 19)))
-    assert {plan.seed for plan in later} == {plan.seed + SEEDS_A_NIGHT for plan in plans}
+    assert {plan.nodes for plan in list_plans(nightly, ["--nodes", "7"], 1)} == {7}
+    later = list_plans(nightly, [], first_seed(date(2026, 12, 19)))
+    assert {plan.seed for plan in later} == {plan.seed + SEEDS_A_NIGHTLY for plan in plans}
 
 
 @pytest.mark.parametrize("count", [2, 5, 13])
 def test_the_shards_make_every_run_once_and_evenly(count: int) -> None:
-    night = read_night(ROOT / "examples" / "nightly.toml")
-    shards = [list_plans(night, [], 1, Shard(number, count)) for number in range(1, count + 1)]
-    whole = list_plans(night, [], 1)
+    nightly = read_nightly(ROOT / "examples" / "nightly.toml")
+    shards = [list_plans(nightly, [], 1, Shard(number, count)) for number in range(1, count + 1)]
+    whole = list_plans(nightly, [], 1)
     assert shards == [whole[first::count] for first in range(count)]
 
 
-def test_a_plan_is_a_night_of_one_run() -> None:
-    [plan] = list_plans(read_night(ROOT / "examples" / "all-faults.toml"), ["--on", "sim", "--seed", "7"], 1)
+def test_a_plan_is_a_nightly_of_one_run() -> None:
+    [plan] = list_plans(read_nightly(ROOT / "examples" / "all-faults.toml"), ["--on", "sim", "--seed", "7"], 1)
     assert plan.on == "sim"
     assert plan.seed == 7
     assert plan.combine is True
@@ -77,35 +77,35 @@ def test_a_plan_is_a_night_of_one_run() -> None:
         ("[[configurations]]\nexpect = 'shows'\nfinds = ['stale-red']\n", "Did you mean 'stale-read'"),
         ("[[configurations]]\nexpect = 'shows'\nfinds = ['zzz']\n", "reports. docs/reference/checkers.md lists"),
         ("plan = { expect = 'holds' }\n[[configurations]]\n", "belong to one of the"),
-        ("= 3", "does not describe a night"),
+        ("= 3", "does not describe a nightly run"),
     ],
 )
 def test_an_invalid_file_is_refused_with_the_reason(text: str, message: str, tmp_path: Path) -> None:
-    path = tmp_path / "night.toml"
+    path = tmp_path / "nightly.toml"
     path.write_text(text, encoding="utf-8")
     with pytest.raises(PlanError, match=message):
-        list_plans(read_night(path), [], 1)
+        list_plans(read_nightly(path), [], 1)
 
 
 @pytest.mark.parametrize("word", ["--twice", "--runs=2", "--base-image=x", str(ROOT / "examples" / "all-faults.toml")])
-def test_an_argument_that_a_night_cannot_honour_is_refused(word: str) -> None:
+def test_an_argument_that_a_nightly_cannot_honour_is_refused(word: str) -> None:
     with pytest.raises(UsageError, match="does not take"):
-        list_plans(read_night(ROOT / "examples" / "nightly.toml"), [word], 1)
+        list_plans(read_nightly(ROOT / "examples" / "nightly.toml"), [word], 1)
 
 
 def test_a_configuration_overrides_its_plan_file_which_overrides_the_shared_plan(tmp_path: Path) -> None:
     (tmp_path / "mine.toml").write_text('nodes = 3\nrate = 7\noptions = { replication = "async", keys = 2 }\n')
-    (tmp_path / "night.toml").write_text(
+    (tmp_path / "nightly.toml").write_text(
         "plan = { nodes = 5, rate = 1, time_limit_s = 4 }\n"
         '[[configurations]]\nplan = "mine.toml"\nrate = 9\noptions = { keys = 4 }\n'
     )
-    [written] = parse_configurations(read_night(tmp_path / "night.toml"), tmp_path, [], 1)
+    [written] = parse_configurations(read_nightly(tmp_path / "nightly.toml"), tmp_path, [], 1)
     plan = written.resolve(1).case.plan
     assert (plan.time_limit_s, plan.nodes, plan.rate) == (4, 3, 9)
     assert (plan.options["replication"], plan.options["keys"]) == ("async", 4)
 
 
-def test_a_dry_night_lists_its_runs_and_hunts_and_starts_none(tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
+def test_a_dry_nightly_lists_its_runs_and_hunts_and_starts_none(tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
     store = tmp_path / "store"
     assert main(["nightly", str(ROOT / "examples" / "nightly-plans.toml"), "--dry-run", "--store", str(store)]) == 0
     first, _, hunt = capsys.readouterr().out.splitlines()
@@ -115,7 +115,7 @@ def test_a_dry_night_lists_its_runs_and_hunts_and_starts_none(tmp_path: Path, ca
 
 
 @pytest.mark.parametrize(
-    ("night", "message"),
+    ("nightly", "message"),
     [
         ('[[configurations]]\nplan = "absent.toml"', "absent.toml: the plan cannot be read"),
         ('[[hunts]]\nplan = "misspelt.toml"', "misspelt.toml: there is no field 'nodse'"),
@@ -123,8 +123,10 @@ def test_a_dry_night_lists_its_runs_and_hunts_and_starts_none(tmp_path: Path, ca
         ('plans = ["misspelt.toml"]', 'with plan = "FILE"'),
     ],
 )
-def test_a_dry_night_refuses_mistakes(night: str, message: str, tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
+def test_a_dry_nightly_refuses_mistakes(
+    nightly: str, message: str, tmp_path: Path, capsys: pytest.CaptureFixture
+) -> None:
     (tmp_path / "misspelt.toml").write_text("nodse = 3")
-    (tmp_path / "night.toml").write_text(night)
-    assert main(["nightly", str(tmp_path / "night.toml"), "--dry-run"]) == 254
+    (tmp_path / "nightly.toml").write_text(nightly)
+    assert main(["nightly", str(tmp_path / "nightly.toml"), "--dry-run"]) == 254
     assert message in " ".join(capsys.readouterr().err.split())

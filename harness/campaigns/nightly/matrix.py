@@ -1,4 +1,4 @@
-"""Turns a system's guarantee table into the configurations of a night: one for each row that `cells.py` chooses."""
+"""Turns a system's guarantee table into the configurations of a nightly run: one for each row that `cells.py` chooses."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from splitbrain.base.errors import UsageError
 from splitbrain.guarantees.cells import Cell, choose_cells
 from splitbrain.harness.analysis.suites import checked_guarantees
 from splitbrain.harness.campaigns.cases import CaseResult
-from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
+from splitbrain.harness.campaigns.nightly.campaign import NightlyCase, NightlyConfiguration
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
 from splitbrain.harness.runs.resolve import select
 from splitbrain.interfaces.environment_kind import Environment, find_environment
@@ -44,7 +44,7 @@ POWER_TARGETS: Final = ("all", "leader", "random", "minority")
 
 
 @dataclass(frozen=True, kw_only=True)
-class RowCase(NightCase):
+class RowCase(NightlyCase):
     """One run of a row. It is evidence if it confirms the guarantees that are `guaranteed`, whatever else breaks."""
 
     guaranteed: tuple[str, ...]
@@ -95,7 +95,7 @@ def _find_fault_kinds(system: System, environment: Environment) -> set[str]:
     return {name for name, kind in usable_faults().items() if kind.needs <= offered and name not in lacking}
 
 
-def build_configuration(cell: Cell, plan: Plan, runs: int | None) -> NightConfiguration:
+def build_configuration(cell: Cell, plan: Plan, runs: int | None) -> NightlyConfiguration:
     """Build the configuration of a row from the plan of its first run. Each run aims its faults at other nodes.
 
     Args:
@@ -111,7 +111,7 @@ def build_configuration(cell: Cell, plan: Plan, runs: int | None) -> NightConfig
         loses_unsynced = any(find_fault(name).facts.loses_unsynced for name in cell.faults)
         targets = POWER_TARGETS if loses_unsynced else TARGETS
     default_runs = SIMULATED_RUNS if case.is_simulated else 1
-    return NightConfiguration(case, runs or default_runs, targets=targets)
+    return NightlyConfiguration(case, runs or default_runs, targets=targets)
 
 
 def build_row_plan(cell: Cell, system_name: str, on: str, *, seed: int = 1, time_limit_s: float | None = None) -> Plan:

@@ -1,4 +1,4 @@
-"""Reads the file that describes a night: many configurations under many faults, each with several seeds.
+"""Reads the file that describes a nightly run: many configurations under many faults, each with several seeds.
 
     runs = 3                                    # seeds of each configuration under each fault
     faults = [["partition"], ["kill"]]          # for configurations without a `nemesis` of their own
@@ -10,12 +10,12 @@
     expect = "shows"                            # or "holds"; the default is "may break"
     finds = ["lost-write"]
     [[configurations]]
-    plan = "valkey.toml"                        # a plan file; every `plan` of a night may be one
+    plan = "valkey.toml"                        # a plan file; every `plan` of a nightly run may be one
     [[hunts]]                                   # after the runs; each shard makes its share of the rounds
     time_limit_s = 600
     plan = { system = "etcd" }
 
-A plan file describes a night, too: one configuration, one run.
+A plan file describes a nightly run, too: one configuration, one run.
 """
 
 from __future__ import annotations
@@ -35,42 +35,42 @@ from splitbrain.base.memory import read_bounded
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness.analysis.installed_kinds import list_installed_kinds
 from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
-from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration, find_combination
+from splitbrain.harness.campaigns.nightly.campaign import NightlyCase, NightlyConfiguration, find_combination
 from splitbrain.harness.clients.choices import reopen
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.plan import Plan, read_plan
 from splitbrain.plan.plan import merge_fields
 
-SEEDS_A_NIGHT: Final = 1000
-"""The seeds of two nights are this far apart."""
+SEEDS_A_NIGHTLY: Final = 1000
+"""The seeds of two nightly runs are this far apart."""
 
 
 def first_seed(day: date) -> int:
-    """Return the first seed of a night: $SPLITBRAIN_SEED, or else a number derived from the date."""
+    """Return the first seed of a nightly run: $SPLITBRAIN_SEED, or else a number derived from the date."""
     text = os.environ.get("SPLITBRAIN_SEED", "")
     if not text:
-        return day.toordinal() * SEEDS_A_NIGHT
+        return day.toordinal() * SEEDS_A_NIGHTLY
     try:
         return int(text)
     except ValueError as error:
         raise UsageError(f"SPLITBRAIN_SEED must be a whole number, not {text!r}.") from error
 
 
-class NightHunt(HuntOptions, frozen=True, forbid_unknown_fields=True, kw_only=True):
+class NightlyHunt(HuntOptions, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """A hunt with the fields of its `plan`. It keeps going, because a known finding must not hide a new one."""
 
     keep_going: bool = True
     plan: dict[str, Any] | str = msgspec.field(default_factory=dict)
 
 
-class NightFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class NightlyFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The content of the file; see the module docstring."""
 
     configurations: tuple[dict[str, Any], ...] = ()
-    runs: Annotated[int, msgspec.Meta(ge=1, le=SEEDS_A_NIGHT)] = 1
+    runs: Annotated[int, msgspec.Meta(ge=1, le=SEEDS_A_NIGHTLY)] = 1
     faults: tuple[tuple[str, ...], ...] = ()
     plan: dict[str, Any] | str = {}
-    hunts: tuple[NightHunt, ...] = ()
+    hunts: tuple[NightlyHunt, ...] = ()
 
     def __post_init__(self) -> None:
         if not self.configurations and not self.hunts:
@@ -94,7 +94,7 @@ class WrittenConfiguration:
     finds: tuple[str, ...]
     given: dict[str, Any] = field(default_factory=dict)
 
-    def resolve(self, runs: int) -> NightConfiguration:
+    def resolve(self, runs: int) -> NightlyConfiguration:
         """Complete its plan.
 
         Raises:
@@ -105,10 +105,10 @@ class WrittenConfiguration:
             if name not in _list_anomalies(test):
                 meant = find_meant(name, set(_list_anomalies(test)))
                 advice = f" Did you mean {meant!r}?" if meant else " docs/reference/checkers.md lists the anomalies."
-                raise PlanError(f"`finds` of this night names {name!r}, which no checker reports.{advice}")
+                raise PlanError(f"`finds` of this nightly run names {name!r}, which no checker reports.{advice}")
         plan = reopen(test.plan, self.fields["options"])
-        case = NightCase(name=", ".join(find_combination(plan)), plan=plan, expect=self.expect, finds=self.finds)
-        return NightConfiguration(case, runs, enough=1 if self.expect == "shows" else 0)
+        case = NightlyCase(name=", ".join(find_combination(plan)), plan=plan, expect=self.expect, finds=self.finds)
+        return NightlyConfiguration(case, runs, enough=1 if self.expect == "shows" else 0)
 
 
 def _list_anomalies(test: Test) -> Iterator[str]:
@@ -119,8 +119,8 @@ def _list_anomalies(test: Test) -> Iterator[str]:
     yield from (kind.name for kind in list_installed_kinds())
 
 
-def read_night(path: Path) -> NightFile:
-    """Read the description of a night, or a plan.
+def read_nightly(path: Path) -> NightlyFile:
+    """Read the description of a nightly run, or a plan.
 
     Raises:
         PlanError: The file cannot be read, or a field is wrong.
@@ -130,51 +130,51 @@ def read_night(path: Path) -> NightFile:
         if "plans" in fields:
             raise ValueError('give each plan file its own [[configurations]], with plan = "FILE"')
         if "configurations" in fields or "hunts" in fields:
-            return msgspec.convert(fields, NightFile)
+            return msgspec.convert(fields, NightlyFile)
     except OSError as error:
         raise PlanError(f"{path}: cannot be read: {error.strerror}.") from error
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise PlanError(f"{path}: this does not describe a night: {error}.") from error
+        raise PlanError(f"{path}: this does not describe a nightly run: {error}.") from error
     read_plan(path)  # only to validate it
-    return NightFile(configurations=({"plan": str(path.absolute())},))
+    return NightlyFile(configurations=({"plan": str(path.absolute())},))
 
 
 def list_configurations(
-    night: NightFile, seed: int, read_plan_file: Callable[[str], dict[str, Any]]
+    nightly: NightlyFile, seed: int, read_plan_file: Callable[[str], dict[str, Any]]
 ) -> list[WrittenConfiguration]:
     """Return each configuration under each set of faults.
 
-    A configuration's own fields override those of its `plan`, which override those of the night's `plan`.
+    A configuration's own fields override those of its `plan`, which override those of the nightly run's `plan`.
 
     Args:
         seed: Their default seed.
-        read_plan_file: Returns the fields of a plan file that the night names.
+        read_plan_file: Returns the fields of a plan file that the nightly run names.
 
     Raises:
         PlanError: A field is invalid, or a plan file cannot be read.
     """
-    shared = read_plan_file(night.plan) if isinstance(night.plan, str) else night.plan
+    shared = read_plan_file(nightly.plan) if isinstance(nightly.plan, str) else nightly.plan
     configurations = []
-    for number, written in enumerate(night.configurations, 1):
+    for number, written in enumerate(nightly.configurations, 1):
         own_fields = dict(written)
         expect = own_fields.pop("expect", "may break")
         finds = own_fields.pop("finds", [])
         plan = own_fields.pop("plan", {})
         mistake = _find_mistake(expect, finds, plan)
         if mistake:
-            raise PlanError(f"Configuration {number} of this night is invalid: {mistake}")
+            raise PlanError(f"Configuration {number} of this nightly run is invalid: {mistake}")
         own_fields = merge_fields(read_plan_file(plan) if isinstance(plan, str) else plan, own_fields)
         if not all(isinstance(part.get("options", {}), dict) for part in (shared, own_fields)):
             raise PlanError('The options of a configuration must be a table, such as { replication = "quorum" }.')
         fields = merge_fields({"seed": seed, "options": {}, **shared}, own_fields)
         variants = [fields]
-        if night.faults and "nemesis" not in own_fields:
-            variants = [{**fields, "nemesis": faults} for faults in night.faults]
+        if nightly.faults and "nemesis" not in own_fields:
+            variants = [{**fields, "nemesis": faults} for faults in nightly.faults]
         for variant in variants:
             try:
                 msgspec.convert(variant, Plan)
             except msgspec.ValidationError as error:
-                raise PlanError(f"Configuration {number} of this night is invalid: {error}.") from error
+                raise PlanError(f"Configuration {number} of this nightly run is invalid: {error}.") from error
             configurations.append(WrittenConfiguration(fields=variant, expect=expect, finds=tuple(finds)))
     return configurations
 

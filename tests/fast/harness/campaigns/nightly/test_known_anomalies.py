@@ -6,7 +6,7 @@ import shlex
 
 import pytest
 
-from splitbrain.harness.campaigns.night.known_anomalies import KnownAnomaly, read_entries
+from splitbrain.harness.campaigns.nightly.known_anomalies import KnownAnomaly, read_entries
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.faults.catalogue import validate_names
 from splitbrain.plan import Plan

@@ -1,4 +1,4 @@
-"""Summarizes a night for its page, its Markdown, JUnit and the terminal. The first sentence names what is new."""
+"""Summarizes a nightly run for its page, its Markdown, JUnit and the terminal. The first sentence names what is new."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from splitbrain.archive.evidence import NightGap
+from splitbrain.archive.evidence import NightlyGap
 from splitbrain.archive.record import Record
 from splitbrain.archive.triage import STATES, Triage, TriagedFinding, estimate_share
 from splitbrain.base.words import format_count
@@ -48,8 +48,8 @@ def find_longest_outage_s(records: Iterable[Record]) -> float | None:
 
 
 @dataclass(frozen=True)
-class NightCombination:
-    """The runs of one configuration under one fault in this night."""
+class NightlyCombination:
+    """The runs of one configuration under one fault in this nightly run."""
 
     configuration: str
     fault: str
@@ -79,22 +79,22 @@ class NightCombination:
 
 
 @dataclass(frozen=True)
-class NightSummary:
-    """One night.
+class NightlySummary:
+    """One nightly run.
 
     Attributes:
-        night: Its date.
-        triage: The findings of the store, up to this night.
-        gaps: The evidence that it lacks. It has no default: a night is not clean until somebody has looked.
+        nightly: Its date.
+        triage: The findings of the store, up to this nightly run.
+        gaps: The evidence that it lacks. It has no default: a nightly run is not clean until somebody has looked.
         counterexamples: The counterexamples of the runs that show something new, by run.
         store: The directory, as commands name it.
         url: Where the store is published; "" if nowhere.
         known: The file in which findings are marked as known.
     """
 
-    night: str
+    nightly: str
     triage: Triage
-    gaps: Sequence[NightGap]
+    gaps: Sequence[NightlyGap]
     counterexamples: Mapping[str, Counterexample] = field(default_factory=dict)
     store: str = "store"
     url: str = ""
@@ -102,8 +102,8 @@ class NightSummary:
 
     @property
     def records(self) -> list[Record]:
-        """The runs of this night."""
-        return [record for record in self.triage.records if record.date == self.night]
+        """The runs of this nightly run."""
+        return [record for record in self.triage.records if record.date == self.nightly]
 
     @property
     def headline(self) -> str:
@@ -114,7 +114,7 @@ class NightSummary:
             return sanitize(f"{new[0].word.capitalize()}: {lower_first(new[0].headline)}{others}")
         text = "Nothing new"
         if self.gaps:
-            opening = "Not all jobs passed" if self.gaps[0].state == "failed" else "Incomplete night"
+            opening = "Not all jobs passed" if self.gaps[0].state == "failed" else "Incomplete nightly run"
             text = f"{opening}: {sanitize(self.gaps[0].clause)}{format_others(len(self.gaps), 'gap')}"
         seen_tonight = [finding for finding in self.triage.of(*SEEN) if finding.tonight]
         if seen_tonight:
@@ -126,7 +126,7 @@ class NightSummary:
 
     @property
     def lead(self) -> str:
-        """How much was tested, and whether that is less than the night before."""
+        """How much was tested, and whether that is less than the nightly run before."""
         combinations = self.combinations()
         failing = sum(combination.failed > 0 for combination in combinations)
         runs = sum(record.runs for record in self.records)
@@ -144,9 +144,11 @@ class NightSummary:
         elif caveats:
             text += f" {len(caveats)} hunts or shards of hunts did not try everything: one {caveats[0]}."
         if self.gaps:
-            text += f" The night is not shown to be clean: its evidence has {format_count(len(self.gaps), 'gap')}."
+            text += (
+                f" The nightly run is not shown to be clean: its evidence has {format_count(len(self.gaps), 'gap')}."
+            )
         if self.triage.dropped:
-            text += f" {format_count(len(self.triage.dropped), 'combination')} of the night before did not run."
+            text += f" {format_count(len(self.triage.dropped), 'combination')} of the nightly run before did not run."
         undecided = self._count_undecided_runs()
         if undecided:
             text += f" {format_count(undecided, 'run')} proved nothing."
@@ -154,12 +156,14 @@ class NightSummary:
 
     def _count_undecided_runs(self) -> int:
         records = list(self.records)
-        if self.exit_code("new") != 2:  # a run with a violation proved something, unless its gaps may fail the night
+        if (
+            self.exit_code("new") != 2
+        ):  # a run with a violation proved something, unless its gaps may fail the nightly run
             records = [record for record in records if record.runs > 1 or not record.findings]
         return sum(record.runs - record.decided for record in records)
 
-    def combinations(self) -> Sequence[NightCombination]:
-        """Group the night's runs by configuration and fault, the most urgent first."""
+    def combinations(self) -> Sequence[NightlyCombination]:
+        """Group the nightly run's runs by configuration and fault, the most urgent first."""
         records_by_place: dict[tuple[str, str], list[Record]] = {}
         for record in self.records:
             records_by_place.setdefault(record.combination, []).append(record)
@@ -172,13 +176,13 @@ class NightSummary:
         for (configuration, fault), records in sorted(records_by_place.items()):
             findings = tuple(findings_by_place.get((configuration, fault), ()))
             combinations.append(
-                NightCombination(configuration=configuration, fault=fault, records=tuple(records), findings=findings)
+                NightlyCombination(configuration=configuration, fault=fault, records=tuple(records), findings=findings)
             )
         by_urgency = (*STATES, "valid")
         return sorted(combinations, key=lambda combination: by_urgency.index(combination.state))
 
     def exit_code(self, fail_on: str) -> int:
-        """Return 1 if a finding of this night counts; else 2 if evidence is lacking or proves nothing; else 0.
+        """Return 1 if a finding of this nightly run counts; else 2 if evidence is lacking or proves nothing; else 0.
 
         Args:
             fail_on: "new", or "any" for every finding that is not known.
