@@ -34,7 +34,7 @@
     SPLITBRAIN_FAIL_ON: any
     SPLITBRAIN_JOBS: "0" # how many jobs run tests; with 0, a job is missed only if the nightly run before had it
     SPLITBRAIN_KNOWN: known.toml
-    SPLITBRAIN_KEEP: 80MB # by default, GitLab refuses artefacts above 100 MB
+    SPLITBRAIN_KEEP: 80MB # by default, GitLab rejects artefacts above 100 MB
   cache:
     key: splitbrain-$CI_COMMIT_REF_SLUG
     when: always

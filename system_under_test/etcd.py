@@ -67,7 +67,7 @@ def ask(http: HTTPConnectionPool, path: str, **body: Any) -> Any:
     status, answer = sb.request_json(http, "POST", f"/v3/{path}", body)
     if status == 200:
         return answer
-    # A member that knows no leader refuses before it proposes anything. After other errors, Raft may still commit.
+    # A member that knows no leader rejects before it proposes anything. After other errors, Raft may still commit.
     if "no leader" in str(answer) or "request is too large" in str(answer):
         raise sb.Refused(str(answer))
     raise OSError(str(answer))

@@ -42,7 +42,7 @@ def fill(node: sb.Node) -> None:
     status = ask(http, "maintenance/status")
     if int(status.get("dbSize", 0)) >= FILLER_MIB * MIB:
         return
-    value = encode("x" * MIB)  # etcd refuses requests above 1.5 MiB
+    value = encode("x" * MIB)  # etcd rejects requests above 1.5 MiB
     for number in range(FILLER_MIB):
         ask(http, "kv/put", key=encode(f"filler-{number}"), value=value)
 

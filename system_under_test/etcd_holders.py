@@ -24,7 +24,7 @@ PROGRAM = Path(__file__).with_name("lease_holder.py")
 FENCING = sb.Option(
     name="fencing",
     default="off",
-    help="whether etcd refuses the writes of a holder that was replaced",
+    help="whether etcd rejects the writes of a holder that was replaced",
     choices=("on", "off"),
 )
 

@@ -229,7 +229,7 @@ class Galera(family.MysqlClients):
             command=family.format_command(node, "mariadbd", *arguments),
             files=family.format_files(node, choose_settings(node, cluster), statements),
             before=before,
-            user="mysql",  # the server refuses to run as root
+            user="mysql",  # the server rejects to run as root
             working_directory=node.data,
             restarts=True,  # a server exits on purpose when a transfer of data breaks off
         )

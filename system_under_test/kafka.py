@@ -89,7 +89,7 @@ OPTIONS = (
     sb.Option(
         name="min_insync_replicas",
         default=2,
-        help="with fewer replicas in sync, --acks all refuses messages",
+        help="with fewer replicas in sync, --acks all rejects messages",
         least=1,
     ),
     sb.Option(
@@ -259,7 +259,7 @@ class Kafka(sb.System):
         return build_recipe(version)
 
     def check_plan(self, plan: Plan) -> None:
-        """Refuse options that contradict each other. `transactions` is an option of the workload."""
+        """Reject options that contradict each other. `transactions` is an option of the workload."""
         defaults = {option.name: option.default for option in self.options}
         options = defaults | plan.options
         is_idempotent = options["acks"] == "all" and options["idempotence"]
@@ -282,7 +282,7 @@ class Kafka(sb.System):
         ]
         properties = f"{node.files}/server.properties"
         before = []
-        if not node.has_data:  # a broker refuses a directory that was not formatted
+        if not node.has_data:  # a broker rejects a directory that was not formatted
             before.append([*java, *FORMAT_STORAGE, properties])
             before.append(["sync", "-f", node.data])  # the tool syncs nothing, but operators run it long before
         return sb.Start(

@@ -175,8 +175,8 @@ class KafkaClient:
         op = msgspec.structs.replace(op, node=None)  # the driver chooses the brokers, and does not say which answered
         try:
             result = await call(method, op.value, threads=self._thread)
-        except sb.Refused as refusal:
-            return op.fail(str(refusal))
+        except sb.Refused as rejection:
+            return op.fail(str(rejection))
         except (KafkaException, TimeoutError) as error:
             if self._may_have_happened:
                 return op.info(describe_error(error), value=self._answer or op.value)
@@ -229,7 +229,7 @@ class KafkaClient:
     def _prepare(self, sends: Sequence[Any], offsets: Mapping[str, int]) -> list[Any]:
         """Do all of a transaction but its commit. After an error, the transaction is never committed."""
         try:
-            # With the generation in which the member polled, the broker refuses one that has lost its partitions.
+            # With the generation in which the member polled, the broker rejects one that has lost its partitions.
             member = self._consumer.consumer_group_metadata() if offsets else None
             self._producer.begin_transaction()
             answers = self._produce(sends)
@@ -285,7 +285,7 @@ class KafkaClient:
             deadline_ms = int(self._options["deadline_s"] * 1000)
             settings = self._settings | {
                 "acks": self._options["acks"],
-                # The driver refuses idempotence with acks=1.
+                # The driver rejects idempotence with acks=1.
                 "enable.idempotence": self._options["idempotence"] and self._options["acks"] == "all",
                 "linger.ms": 0,  # send at once, without waiting for further messages
                 "request.timeout.ms": 500,  # leaves time for retries
@@ -375,7 +375,7 @@ class KafkaClient:
         self._may_have_happened = False
 
     def _commit(self, offsets: Mapping[str, int]) -> Mapping[str, int]:
-        self._may_have_happened = True  # the driver retries, so even a refusal may follow an attempt that succeeded
+        self._may_have_happened = True  # the driver retries, so even a rejection may follow an attempt that succeeded
         raise_first_error(self._consumer.commit(offsets=list_partitions(self._topic, offsets), asynchronous=False))
         return offsets
 

@@ -112,7 +112,7 @@ def format_api_server_command(node: sb.Node) -> list[str]:
         "etcd-cafile": f"{node.files}/{CERTIFICATE}",
         "etcd-certfile": f"{node.files}/{CERTIFICATE}",
         "etcd-keyfile": f"{node.files}/{KEY}",
-        # It refuses to start without these, although there are no Pods and no Services.
+        # It rejects to start without these, although there are no Pods and no Services.
         "service-account-issuer": "https://kubernetes.default.svc",
         "service-account-key-file": f"{node.files}/{SIGNING_KEY}",
         "service-account-signing-key-file": f"{node.files}/{SIGNING_KEY}",
@@ -158,7 +158,7 @@ def format_files(node: sb.Node, cluster: sb.Members) -> dict[str, str | bytes]:
 
 
 def make_signing_key(password: str) -> bytes:
-    """Derive the key of service accounts, as PEM. It cannot be the certificate's key, since Ed25519 is refused."""
+    """Derive the key of service accounts, as PEM. It cannot be the certificate's key, since Ed25519 is rejected."""
 
     digest = hashlib.sha224(f"service accounts {password}".encode()).digest()  # less than the curve's order
     key = ec.derive_private_key(int.from_bytes(digest), ec.SECP256R1())

@@ -237,7 +237,7 @@ class Mongodb(sb.KeyValue):
         return sb.Start(
             command=command,
             files={"key": cluster.password},
-            # The server refuses a key that others can read. Only changes in the data directory outlast this command.
+            # The server rejects a key that others can read. Only changes in the data directory outlast this command.
             before=[["install", "-m", "600", f"{node.files}/key", key_file]],
         )
 

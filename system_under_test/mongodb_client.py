@@ -136,7 +136,7 @@ class MongodbStore:
                     raise
                 return None  # another client inserted it first
             except errors.PyMongoError as error:
-                if _is_refusal(error):
+                if _is_rejection(error):
                     raise sb.Refused(_describe(error)) from error
                 raise
         if result.matched_count == 0:
@@ -149,7 +149,7 @@ class MongodbStore:
             try:
                 return documents.delete_one({"_id": key}, session=session).deleted_count > 0
             except errors.PyMongoError as error:
-                if _is_refusal(error):
+                if _is_rejection(error):
                     raise sb.Refused(_describe(error)) from error
                 raise
 
@@ -176,7 +176,7 @@ class MongodbStore:
             self._pools.close()
 
     def _read(self, node: str, key: str, level: str) -> tuple[str | None, str]:
-        # The server refuses a linearizable read in a causal session. It sees all earlier writes anyway.
+        # The server rejects a linearizable read in a causal session. It sees all earlier writes anyway.
         with self._visit(node, is_causal=self._is_causal and level != "linearizable") as session:
             documents = self._get_collection(session).with_options(read_concern=ReadConcern(level))
             document = documents.find_one({"_id": key}, session=session)
@@ -238,7 +238,7 @@ def _run_step(documents: Collection[Any], session: ClientSession, f: str, key: s
     return argument
 
 
-def _is_refusal(error: errors.PyMongoError) -> bool:
+def _is_rejection(error: errors.PyMongoError) -> bool:
     """Whether the error of a single write says that it did not happen."""
     if isinstance(error, errors.ServerSelectionTimeoutError) or NO_SESSIONS in str(error):  # nothing was sent
         return True

@@ -141,7 +141,7 @@ class SemiSynchronous(family.MysqlClients):
             command=family.format_command(node, self.server, "--read-only", f"--init-file={node.files}/start.sql"),
             files=family.format_files(node, settings, statements),
             before=before,
-            user="mysql",  # the server refuses to run as root
+            user="mysql",  # the server rejects to run as root
         )
 
     def status(self, node: sb.Node) -> sb.Status:

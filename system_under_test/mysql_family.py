@@ -78,10 +78,10 @@ SETTINGS = {
     # These two keep a server small, so that a machine can run several.
     "performance_schema": "OFF",
     "innodb_buffer_pool_size": "32M",
-    "innodb_lock_wait_timeout": 1,  # seconds; a statement should be refused before its client gives up
+    "innodb_lock_wait_timeout": 1,  # seconds; a statement should be rejected before its client gives up
     "innodb_use_native_aio": "OFF",  # containers often forbid it, and all servers of a machine share its limit
 }
-REFUSALS = {
+REJECTIONS = {
     1020: "40001",  # the row has changed since the transaction's snapshot
     1047: "55000",  # a Galera node outside the primary component takes no statements
     1062: "23505",  # duplicate key
@@ -101,7 +101,7 @@ class StatementError(Exception):
         self.sqlstate = ""
         if error.args:
             error_number = error.args[0]
-            self.sqlstate = REFUSALS.get(error_number, "")
+            self.sqlstate = REJECTIONS.get(error_number, "")
 
 
 def create_accounts(password: str) -> list[str]:
@@ -203,7 +203,7 @@ class MysqlConnection:
 
 
 def connect_if_primary(node: sb.Node, deadline_s: float) -> MysqlConnection | None:
-    """Return a client's connection to a node; None if the node is read-only. Raises if it refuses the connection."""
+    """Return a client's connection to a node; None if the node is read-only. Raises if it rejects the connection."""
     connection = MysqlConnection(node, deadline_s)
     with suppress(StatementError):
         [is_read_only] = connection.execute("SELECT @@read_only").fetchone()

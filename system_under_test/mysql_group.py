@@ -193,7 +193,7 @@ class MysqlGroup(family.MysqlClients):
             command=family.format_command(node, "mysqld", *arguments),
             files=family.format_files(node, settings, statements),
             before=before,
-            user="mysql",  # the server refuses to run as root
+            user="mysql",  # the server rejects to run as root
         )
 
     async def form(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
@@ -251,7 +251,7 @@ class MysqlGroup(family.MysqlClients):
     async def repair(self, cluster: sb.Members) -> None:
         """Bring back the nodes that are outside the group. If no majority is left, found the group again.
 
-        Nodes are restarted, because STOP GROUP_REPLICATION hangs in a minority, and is refused during a join.
+        Nodes are restarted, because STOP GROUP_REPLICATION hangs in a minority, and is rejected during a join.
         """
         statuses = await self.statuses(cluster)
         outside = [node for node in cluster.nodes if statuses[node.name].term == 0]

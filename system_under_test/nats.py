@@ -89,7 +89,7 @@ async def try_to_create_bucket(cluster: sb.Members, replicas: int) -> None:
 
 
 async def create_bucket(cluster: sb.Members) -> None:
-    """Create the bucket and write to it. Keep trying: a new cluster refuses until its leader has heard every node."""
+    """Create the bucket and write to it. Keep trying: a new cluster rejects until its leader has heard every node."""
     replicas = min(len(cluster.nodes), REPLICAS_MAX)
     for attempt in range(1, CREATE_TRIES + 1):
         try:
@@ -98,7 +98,7 @@ async def create_bucket(cluster: sb.Members) -> None:
         except nats.errors.Error as error:
             if attempt == CREATE_TRIES:
                 raise
-            # On a busy machine, a new cluster sometimes goes on refusing. Restarted servers introduce themselves anew.
+            # On a busy machine, a new cluster sometimes goes on rejecting. Restarted servers introduce themselves anew.
             if attempt == RESTART_AT_TRY and isinstance(error, APIError) and error.err_code == NO_SUITABLE_PEERS:
                 for node in cluster.nodes:
                     await node.restart()

@@ -181,7 +181,7 @@ class Patroni(PostgresClients):
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> dict[str, sb.Start]:
         """Start both programs at once. Patroni waits for etcd by itself."""
-        user = "postgres"  # PostgreSQL refuses to run as root, and both programs share the data directory
+        user = "postgres"  # PostgreSQL rejects to run as root, and both programs share the data directory
         tls = sb.make_certificate(cluster)
         etcd = sb.Start(
             command=format_etcd_command(node, cluster),

@@ -396,7 +396,7 @@ class Postgres(PostgresClients):
             },
             before=before,
             environment={"PGPASSWORD": cluster.password},  # for a standby's connections to the primary
-            user="postgres",  # the server refuses to run as root
+            user="postgres",  # the server rejects to run as root
             shared_memory_mib=SHARED_MEMORY_MIB,
             stop_signal="SIGINT",  # after SIGTERM, it would wait until all clients have left
         )

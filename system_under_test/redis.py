@@ -29,8 +29,8 @@ if (redis.call('get', KEYS[1]) or '') ~= ARGV[2] then return false end
 return redis.call('set', KEYS[1], ARGV[1])
 """
 """A compare-and-set, in Lua: Redis runs a script atomically. Its arguments are the new text and the expected one."""
-REFUSALS = ("READONLY", "LOADING", "CLUSTERDOWN", "TRYAGAIN", "MASTERDOWN", "NOREPLICAS", "MISCONF", "OOM", "NOPERM")
-"""The codes of the errors with which a server refuses a command before it runs it."""
+REJECTIONS = ("READONLY", "LOADING", "CLUSTERDOWN", "TRYAGAIN", "MASTERDOWN", "NOREPLICAS", "MISCONF", "OOM", "NOPERM")
+"""The codes of the errors with which a server rejects a command before it runs it."""
 CODES = {
     "ReadOnlyError": "READONLY",
     "BusyLoadingError": "LOADING",
@@ -158,7 +158,7 @@ class RedisStore:
     def classify(self, error: Exception) -> Exception:
         """Convert the error of a command to `Refused` if its code says that nothing happened."""
         code = find_error_code(error)
-        if code in REFUSALS:
+        if code in REJECTIONS:
             return sb.Refused(f"{code} {str(error).removeprefix(code).strip()}")
         return error
 
@@ -167,7 +167,7 @@ class RedisStore:
         if self.replicas:
             confirmed = primary.wait(self.replicas, WAIT_MS)
             if confirmed < self.replicas:
-                # The primary has the write and may keep it, so this is no refusal.
+                # The primary has the write and may keep it, so this is no rejection.
                 raise OSError(f"{confirmed} of {self.replicas} replicas confirmed the write")
 
     def close(self) -> None:

@@ -48,8 +48,8 @@ WORKERS_MAX = 8
 BROWSERS = ("chromium", "chromium-browser", "google-chrome")
 
 
-class RefusesOldNames:
-    """Refuses `import harness`, which works only in a checkout and loads a second copy of `splitbrain.harness`."""
+class RejectsOldNames:
+    """Rejects `import harness`, which works only in a checkout and loads a second copy of `splitbrain.harness`."""
 
     @staticmethod
     def find_spec(name: str, path: object = None, target: object = None) -> None:
@@ -57,7 +57,7 @@ class RefusesOldNames:
             raise ModuleNotFoundError(f"No module named {name!r}; it is splitbrain.{name}")
 
 
-sys.meta_path.insert(0, RefusesOldNames())
+sys.meta_path.insert(0, RejectsOldNames())
 
 
 @functools.cache

@@ -68,7 +68,7 @@ class Example:
     Attributes:
         rule: One sentence. It also begins the message about a program that breaks the rule.
         is_sent: Whether the check sends it. It must not if the workload could see its data, as by a scan.
-        must_succeed: Whether it is a mistake to refuse it while other requests succeed.
+        must_succeed: Whether it is a mistake to reject it while other requests succeed.
         unless: An option of the workload with which it sends no such requests, so that the check does not either.
     """
 

@@ -1,7 +1,7 @@
 """Workers acquire and release locks, to test mutual exclusion and fencing tokens.
 
 A worker that holds a lock usually releases it next. Sometimes a worker tries to release a lock with a stale token, like
-a client that was paused while it lost the lock. The system must refuse that.
+a client that was paused while it lost the lock. The system must reject that.
 
 Locks do not time out, so an indeterminate acquire or release may leave one held forever. The generator replaces such a
 lock with a new one, as it does a lock whose holder is a retired process.

@@ -31,7 +31,7 @@ class Workload:
         summary: One line for `splitbrain list workloads`.
         operations: The `f` values that it can send.
         optional_operations: The operations that it can do without. It leaves out what a system lacks, and the run's
-            report says so. A system that lacks one of the others is refused.
+            report says so. A system that lacks one of the others is rejected.
         option_needs: By option, an operation without which only its default has effect. If a plan sets the option,
             this is one more optional operation.
         repeating_options: The options that make it write a value twice. Hunts spare checkers that need unique writes.

@@ -225,5 +225,5 @@ def ask_every_node(plan: Plan, reads: Iterable[Op]) -> Generator:
 
 
 def once_per_node(plan: Plan, ops: Iterable[Op]) -> Sequence[Op]:
-    """Address each operation to every node, without retries: for operations that change something or may be refused."""
+    """Address each operation to every node, without retries: for operations that change something or may be rejected."""
     return [msgspec.structs.replace(op, node=node) for op in ops for node in plan.called_nodes()]

@@ -158,7 +158,7 @@ FREE: Final = False
 
 def _step_mutex(held: Any, call: Call) -> Any:
     if call.status == FAIL:
-        # An acquire is refused only while another client holds the lock.
+        # An acquire is rejected only while another client holds the lock.
         return HELD if held else IMPOSSIBLE
     if call.f == "acquire":
         return IMPOSSIBLE if held else HELD
@@ -170,7 +170,7 @@ def _is_held_at_first(initial: Any) -> bool:
 
 
 def _interpret_mutex_call(call: Call, _header: Header) -> Call | None:
-    """Ignore failures, except an acquire that was refused because the lock was held."""
+    """Ignore failures, except an acquire that was rejected because the lock was held."""
     if call.status != FAIL:
         return call
     if call.f == "acquire" and call.error == "held":

@@ -60,20 +60,20 @@ class RegisterEffect(msgspec.Struct, frozen=True, gc=False):
 
     Attributes:
         sees: The value that the register must hold.
-        refuses: A value that the register must not hold.
+        rejects: A value that the register must not hold.
         writes: The value that it holds afterwards.
         impossible: The answer contradicts itself: a compare-and-set failed and returned the expected value.
     """
 
     sees: bytes | None = None
-    refuses: bytes | None = None
+    rejects: bytes | None = None
     writes: bytes | None = None
     impossible: bool = False
 
 
 def take_effect(state: bytes, effect: RegisterEffect) -> Any:
     """The state after an effect; IMPOSSIBLE if it cannot have found this one."""
-    if effect.impossible or effect.refuses == state:
+    if effect.impossible or effect.rejects == state:
         return IMPOSSIBLE
     if effect.sees is not None and effect.sees != state:
         return IMPOSSIBLE
@@ -107,7 +107,7 @@ def _effect_of_failed_cas(op: Operation, header: Header) -> RegisterEffect | Non
     if header.fail_cas == "returned" and isinstance(op.result, list | tuple) and len(op.result) == 3:
         actual = json_of(op.result[2])  # the answer is [expected, new, actual]
         return RegisterEffect(sees=actual, impossible=actual == expected)
-    return RegisterEffect(refuses=expected)
+    return RegisterEffect(rejects=expected)
 
 
 def register_effects(history: History) -> Iterator[tuple[Operation, RegisterEffect]]:

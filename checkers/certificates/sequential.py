@@ -85,7 +85,7 @@ class _SharedMemory:
         self.effects: dict[int, RegisterEffect] = {}
         self.writers: dict[tuple[bytes, bytes | None], list[int]] = {}  # by key and value
         for op, effect in register_effects(history):
-            if effect.refuses is not None or effect.impossible:
+            if effect.rejects is not None or effect.impossible:
                 continue  # a failed compare-and-set counts only as a read of the value that it returned
             self.ops[op.invoke] = op
             self.effects[op.invoke] = effect

@@ -76,7 +76,7 @@ def group_by_key(history: History, fs: frozenset[str] | None = None) -> dict[Has
     return {to_token(calls[0].key): calls for calls in calls_by_code.values()}
 
 
-def refuse_unknown_functions(operations: Operations, model: str, fs: Sequence[str]) -> None:
+def reject_unknown_functions(operations: Operations, model: str, fs: Sequence[str]) -> None:
     """Raise `HistoryError` if an operation has none of the functions `fs` of the named model."""
     for code, f in enumerate(operations.fs):
         if f in fs:

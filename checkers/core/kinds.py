@@ -124,9 +124,9 @@ COMMON_KINDS: Final = (
     ),
     AnomalyKind(
         name="refused-a-free-lock",
-        headline="A free lock was refused",
-        one="request for a free lock was refused",
-        many="requests for a free lock were refused",
+        headline="A free lock was rejected",
+        one="request for a free lock was rejected",
+        many="requests for a free lock were rejected",
         severity=86,
         cause="lost write",  # an acquire is a write, so it finds the lock held only if a release was lost
     ),

@@ -13,7 +13,7 @@ only one. A call consists of these messages:
     parent → child    (seconds of the budget, seconds already spent, mebibytes)
     child → parent    any number of ("progress", text), then ("result", value) or ("error", text)
 
-Limits: the checker and the history are copied, so what the checker changes in them is lost. Only Linux refuses the
+Limits: the checker and the history are copied, so what the checker changes in them is lost. Only Linux rejects the
 allocation that exceeds the memory. Elsewhere the excess is noticed afterwards, so it may be large.
 """
 
@@ -134,7 +134,7 @@ def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float)
     except BaseException:
         process.kill()
         raise
-    if budget.mebibytes and not _can_refuse_allocations():
+    if budget.mebibytes and not _can_reject_allocations():
         process.kill()  # its peak would be added to the limit of the next call
     else:
         _idle.append(process)
@@ -222,7 +222,7 @@ class _CheckerProcess(ChildProcess):
             ) from None
 
     def _receive(self, limit: Budget) -> tuple[str, Any]:
-        # `poll` refuses a very long time, and a budget may be infinite.
+        # `poll` rejects a very long time, and a budget may be infinite.
         while not limit.spent():
             if self.connection.poll(min(limit.left_s(), START_S)):
                 kind, content = self.connection.recv()
@@ -331,17 +331,17 @@ def _limit_memory(mebibytes: int) -> AbstractContextManager[None]:
     if not mebibytes:
         return nullcontext()
     growth_bytes = mebibytes * 1024 * 1024
-    if _can_refuse_allocations():
-        return _refuse_allocations(growth_bytes)
+    if _can_reject_allocations():
+        return _reject_allocations(growth_bytes)
     return _watch_peak(growth_bytes)
 
 
-def _can_refuse_allocations() -> bool:
+def _can_reject_allocations() -> bool:
     return sys.platform == "linux" and _STATUS.exists()
 
 
 @contextmanager
-def _refuse_allocations(growth_bytes: int) -> Iterator[None]:
+def _reject_allocations(growth_bytes: int) -> Iterator[None]:
     [line] = [line for line in _STATUS.read_text().splitlines() if line.startswith("VmData:")]
     data_bytes = int(line.split()[1]) * 1024  # "VmData:   51234 kB"
     soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_DATA)

@@ -2,7 +2,7 @@
 
 Growing tokens let a guarded resource reject former holders. They also order the lock's sections, each from an acquire
 to the release of its token. So the checker sorts acquires and releases into one *chain* by token, checks the chain
-against real time (see `ranks`), and then fits the refusals into it. That takes O(n log n). Each rule has a small
+against real time (see `ranks`), and then fits the rejections into it. That takes O(n log n). Each rule has a small
 witness:
 
     lock-token       two acquires got the same token
@@ -18,7 +18,7 @@ witness:
 An indeterminate acquire may hold the lock forever, as no client knows its token, so it comes last. An indeterminate
 release happened if a later token was issued, at any time after it began.
 
-Limits: the answer is "unknown" if a token is released that only an indeterminate acquire can have got, or if refusals
+Limits: the answer is "unknown" if a token is released that only an indeterminate acquire can have got, or if rejections
 can be explained one by one but not together. Locks that time out are not supported: their sections overlap by design.
 """
 
@@ -52,7 +52,7 @@ from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict
 EXCLUSION: Final = "mutual-exclusion"
 FENCING: Final = "fencing"
 
-_REFUSAL_ERRORS: Final = {"acquire": "held", "release": "not-holder"}
+_REJECTION_ERRORS: Final = {"acquire": "held", "release": "not-holder"}
 """The failures that reveal the state of the lock."""
 
 
@@ -92,10 +92,10 @@ def _apply_rules(calls: Sequence[Call]) -> Decision:
 class _LockCalls:
     """The calls on one lock, and the rules for them.
 
-    The steps of the chain are numbered from 1, and step n has rank 2n. A refusal's *position* is the number of steps
+    The steps of the chain are numbered from 1, and step n has rank 2n. A rejection's *position* is the number of steps
     before it, and it has the odd rank after them. So the lock is held exactly at odd positions:
 
-        call       acquire → 4   refusal   release 4   acquire → 9
+        call       acquire → 4   rejection   release 4   acquire → 9
         step       1                       2           3
         rank       2             3         4           6
 
@@ -103,7 +103,7 @@ class _LockCalls:
         acquires: The acknowledged acquires. `analyze` sorts them by token.
         indeterminate_acquires: In order of invocation.
         releases: The releases that may have happened, by token.
-        refusals: Acquires that failed with "held", and releases that failed with "not-holder".
+        rejections: Acquires that failed with "held", and releases that failed with "not-holder".
         unknowable: Why the lock cannot be decided, or "".
     """
 
@@ -113,12 +113,12 @@ class _LockCalls:
         self.acquires: list[Call] = []
         self.indeterminate_acquires: list[Call] = []
         self.releases: dict[int, list[Call]] = {}
-        self.refusals: list[Call] = []
+        self.rejections: list[Call] = []
         self.unknowable = ""
         for call in calls:
             if call.status == FAIL:
-                if call.error == _REFUSAL_ERRORS[call.f]:
-                    self.refusals.append(call)
+                if call.error == _REJECTION_ERRORS[call.f]:
+                    self.rejections.append(call)
             elif call.f == "release":
                 self.releases.setdefault(to_token(call.argument), []).append(call)
             elif call.ok:
@@ -142,7 +142,7 @@ class _LockCalls:
         anomalies += [self._describe_inversion(higher.call, lower.call) for higher, lower in find_inversions(chain)]
         if anomalies or self.unknowable:
             return Decision(anomalies=anomalies, unknowable=self.unknowable)
-        return self._place_refusals(chain)
+        return self._place_rejections(chain)
 
     # ── the order of tokens ──────────────────────────────────────────────────────────────────────────────────────────
 
@@ -165,7 +165,7 @@ class _LockCalls:
             ends_free = release is not None
             step += 2
         if self.indeterminate_acquires and ends_free:
-            chain.append(RankedCall(2 * step, self.indeterminate_acquires[0]))  # it may explain refusals at the end
+            chain.append(RankedCall(2 * step, self.indeterminate_acquires[0]))  # it may explain rejections at the end
         return chain
 
     def _find_repeated_tokens(self) -> Iterator[Anomaly]:
@@ -206,51 +206,52 @@ class _LockCalls:
                 sentence = f"p{release.process} released {self.name} with token {token}, which was never issued."
                 yield self._build_anomaly("released-by-stranger", EXCLUSION, "lock-twice", (release,), sentence)
 
-    # ── refusals ─────────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── rejections ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _place_refusals(self, chain: Sequence[RankedCall]) -> Decision:
-        """Put every refusal at the earliest position that explains it, and report those that have none."""
+    def _place_rejections(self, chain: Sequence[RankedCall]) -> Decision:
+        """Put every rejection at the earliest position that explains it, and report those that have none."""
         steps = [entry.call for entry in chain]
-        refusals = sorted(self.refusals, key=attrgetter("response"))
-        starts = [call.invoke for call in refusals]
-        ends = [call.response for call in refusals]
+        rejections = sorted(self.rejections, key=attrgetter("response"))
+        starts = [call.invoke for call in rejections]
+        ends = [call.response for call in rejections]
 
         # Step i had happened by happened_by[i], and cannot have happened before not_before[i]. Both are ascending.
         happened_by = [call.response for call in find_earliest_ends(steps)]
         not_before = np.maximum.accumulate([call.invoke for call in steps])
-        # For each refusal: the range of positions that real time allows, and how many refusals ended before it began.
+        # For each rejection: the range of positions that real time allows, and how many rejections ended before it
+        # began.
         lowest_positions = np.searchsorted(happened_by, starts).tolist()
         highest_positions = np.searchsorted(not_before, ends).tolist()
         predecessor_counts = np.searchsorted(ends, starts).tolist()
 
         anomalies = []
         ranked = list(chain)
-        # Invariant: reached[n] is the highest position of the first n refusals. No later refusal can be below it.
+        # Invariant: reached[n] is the highest position of the first n rejections. No later rejection can be below it.
         reached = [0]
-        for refusal, lowest, highest, predecessors in zip(
-            refusals, lowest_positions, highest_positions, predecessor_counts, strict=True
+        for rejection, lowest, highest, predecessors in zip(
+            rejections, lowest_positions, highest_positions, predecessor_counts, strict=True
         ):
-            position = self._find_position(refusal, lowest, highest)
+            position = self._find_position(rejection, lowest, highest)
             if position is None:
-                anomalies.append(self._describe_refusal(refusal, lowest, steps))
+                anomalies.append(self._describe_rejection(rejection, lowest, steps))
             elif position < reached[predecessors]:
-                position = self._find_position(refusal, reached[predecessors], highest)
+                position = self._find_position(rejection, reached[predecessors], highest)
                 if position is None:
-                    self.unknowable = f"refusals of {self.name} cannot be explained together"
+                    self.unknowable = f"rejections of {self.name} cannot be explained together"
 
             if position is None:
                 reached.append(reached[-1])
             else:
-                ranked.append(RankedCall(2 * position + 1, refusal))
+                ranked.append(RankedCall(2 * position + 1, rejection))
                 reached.append(max(position, reached[-1]))
 
         if anomalies or self.unknowable:
             return Decision(anomalies=anomalies, unknowable=self.unknowable)
         return Decision(order=order_by_rank(ranked))
 
-    def _find_position(self, refusal: Call, lowest: int, highest: int) -> int | None:
-        """Find the first position from `lowest` to `highest` at which the call would be refused."""
-        if refusal.f == "acquire":
+    def _find_position(self, rejection: Call, lowest: int, highest: int) -> int | None:
+        """Find the first position from `lowest` to `highest` at which the call would be rejected."""
+        if rejection.f == "acquire":
             first_held = lowest if lowest % 2 == 1 else lowest + 1
             return first_held if first_held <= highest else None
         for position in range(lowest, highest + 1):
@@ -258,7 +259,7 @@ class _LockCalls:
             holder_token = None  # also for the indeterminate acquire at the end of the chain
             if is_held and section < len(self.acquires):
                 holder_token = self.acquires[section].result
-            if holder_token != refusal.argument:
+            if holder_token != rejection.argument:
                 return position
         return None
 
@@ -298,18 +299,18 @@ class _LockCalls:
         )
         return self._build_anomaly("token-went-back", FENCING, "lock-order", (higher, lower), sentence)
 
-    def _describe_refusal(self, refusal: Call, position: int, steps: Sequence[Call]) -> Anomaly:
-        """The witness shows the steps just before and just after the refusal's position."""
+    def _describe_rejection(self, rejection: Call, position: int, steps: Sequence[Call]) -> Anomaly:
+        """The witness shows the steps just before and just after the rejection's position."""
         neighbours = steps[max(position - 1, 0) : position + 1]
-        if refusal.f == "acquire":
+        if rejection.f == "acquire":
             name = "refused-a-free-lock"
             sentence = (
-                f"p{refusal.process} was refused {self.name} because it was held, but no client can have held it."
+                f"p{rejection.process} was rejected {self.name} because it was held, but no client can have held it."
             )
         else:
             name = "refused-its-holder"
             sentence = (
-                f"p{refusal.process} could not release token {refusal.argument} of {self.name}, although it held "
+                f"p{rejection.process} could not release token {rejection.argument} of {self.name}, although it held "
                 "the lock."
             )
-        return self._build_anomaly(name, EXCLUSION, "lock-refused", (*neighbours, refusal), sentence)
+        return self._build_anomaly(name, EXCLUSION, "lock-refused", (*neighbours, rejection), sentence)

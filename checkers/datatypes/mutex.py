@@ -1,4 +1,4 @@
-"""Decides whether a mutex is linearizable: acquires, releases, and acquires that were refused because it was held.
+"""Decides whether a mutex is linearizable: acquires, releases, and acquires that were rejected because it was held.
 
 Acquires and releases must alternate, and any client may release, so calls of one kind are interchangeable. The
 algorithm is greedy. It places a call only when that call ends. If the lock is in the wrong state for it, it first
@@ -32,7 +32,7 @@ from splitbrain.verdicts.verdict import Anomaly
 # The kinds of calls.
 ACQUIRE: Final = 0
 RELEASE: Final = 1
-REFUSAL: Final = 2
+REJECTION: Final = 2
 SHOWN_MAX: Final = 12
 """The maximum number of operations in a witness. The certificate still counts all of them."""
 
@@ -49,7 +49,7 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
             kinds.append(ACQUIRE if call.f == "acquire" else RELEASE)
         elif call.f == "acquire" and call.error == "held":
             relevant.append(call)
-            kinds.append(REFUSAL)
+            kinds.append(REJECTION)
 
     starts_held = initial is True or initial == "held"
     builder = _LazyOrder(relevant, kinds, starts_held)
@@ -71,7 +71,7 @@ class _LazyOrder:
         self._is_placed = bytearray(len(calls))
         # For ACQUIRE and for RELEASE, a heap of (response, index) of the calls that have begun.
         self._open: tuple[list[tuple[int, int]], list[tuple[int, int]]] = ([], [])
-        self._waiting_refusals: list[int] = []  # placed as soon as the lock is held
+        self._waiting_rejections: list[int] = []  # placed as soon as the lock is held
 
     def place_all(self) -> Call | None:
         """Place the calls in the order of their ends. Returns the first that cannot be placed, if any."""
@@ -83,12 +83,12 @@ class _LazyOrder:
         # Invariant: every call that ended before `now` is placed, and `_held` is the state after `order`.
         for now, ending in ends:
             while begun < call_count and calls[begun].invoke < now:
-                if kinds[begun] != REFUSAL:
+                if kinds[begun] != REJECTION:
                     heappush(self._open[kinds[begun]], (calls[begun].response, begun))
                 elif self._held:
                     self._place(begun)
                 else:
-                    self._waiting_refusals.append(begun)
+                    self._waiting_rejections.append(begun)
                 begun += 1
             if not self._is_placed[ending] and not self._place_ending_call(kinds[ending]):
                 return calls[ending]
@@ -96,8 +96,8 @@ class _LazyOrder:
 
     def _place_ending_call(self, kind: int) -> bool:
         """Place the call that ends now, after one of the other kind if necessary. Returns whether that worked."""
-        if kind == REFUSAL:
-            return self._toggle()  # the lock is free, or the refusal would be placed already
+        if kind == REJECTION:
+            return self._toggle()  # the lock is free, or the rejection would be placed already
         needs_held = kind == RELEASE
         if self._held != needs_held and not self._toggle():
             return False
@@ -112,9 +112,9 @@ class _LazyOrder:
         self._place(index)
         self._held = not self._held
         if self._held:
-            for refusal in self._waiting_refusals:
-                self._place(refusal)
-            self._waiting_refusals.clear()
+            for rejection in self._waiting_rejections:
+                self._place(rejection)
+            self._waiting_rejections.clear()
         return True
 
     def _place(self, index: int) -> None:
@@ -185,7 +185,7 @@ def _describe_prefix(calls: Sequence[Call], culprit: Call) -> Anomaly:
     """Blame all calls up to the culprit's end, and show the last few."""
     if culprit.status == FAIL:
         name = "refused-a-free-lock"
-        sentence = f"p{culprit.process} was refused the lock because it was held, but no client can have held it."
+        sentence = f"p{culprit.process} was rejected the lock because it was held, but no client can have held it."
     elif culprit.f == "acquire":
         name = "two-holders"
         sentence = f"p{culprit.process} could acquire the lock although it was held."

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from splitbrain.base.deadline import checkpoint
 from splitbrain.base.errors import HistoryError
-from splitbrain.checkers.core.calls import group_by_key, iterate_calls, refuse_unknown_functions
+from splitbrain.checkers.core.calls import group_by_key, iterate_calls, reject_unknown_functions
 from splitbrain.checkers.core.json_values import frozen, thawed
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.linearizability.batches import BatchTransitions
@@ -176,7 +176,7 @@ def split_into_objects(history: History, model: Model) -> list[RecordedObject]:
     Raises:
         HistoryError: A call of a function that the model does not have, or one that it cannot make sense of.
     """
-    refuse_unknown_functions(history.operations, model.name, model.fs)
+    reject_unknown_functions(history.operations, model.name, model.fs)
     if model.key is get_key:
         return [RecordedObject(calls[0].key, calls) for calls in group_by_key(history).values()]
     calls_by_key: dict[Hashable, list[Call]] = {}

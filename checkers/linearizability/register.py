@@ -21,7 +21,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.base.errors import HistoryError
-from splitbrain.checkers.core.calls import refuse_unknown_functions
+from splitbrain.checkers.core.calls import reject_unknown_functions
 from splitbrain.checkers.linearizability.steps import Steps, Transitions
 from splitbrain.checkers.models.registers import REGISTER
 from splitbrain.history import History
@@ -128,7 +128,7 @@ def build_columns(history: History, model: str) -> RegisterColumns:
     Raises:
         HistoryError: An operation that the model does not have, or a compare-and-set without its two values.
     """
-    refuse_unknown_functions(history.operations, model, REGISTER.fs)
+    reject_unknown_functions(history.operations, model, REGISTER.fs)
     return RegisterColumns(history.operations, history.header)
 
 
@@ -253,7 +253,7 @@ class RegisterColumns:
         self.kind[failed] = NO_STEP
         if header.fail_cas != "drop":
             for row in failed.tolist():
-                self._parse_refusal(row, operations.events[int(operations.completion[row])], header)
+                self._parse_rejection(row, operations.events[int(operations.completion[row])], header)
 
     def _parse_pairs(self, rows: NDArray[np.intp], arguments: NDArray[np.int32]) -> None:
         """Set `expected` and `produced` from the [old, new] of each compare-and-set, parsing each distinct one once."""
@@ -268,7 +268,7 @@ class RegisterColumns:
                 pairs[argument] = (code(value[0]), code(value[1]))
             self.expected[row], self.produced[row] = pairs[argument]
 
-    def _parse_refusal(self, row: int, completion: Op, header: Header) -> None:
+    def _parse_rejection(self, row: int, completion: Op, header: Header) -> None:
         """Interpret a failed compare-and-set as the header says."""
         if not header.is_mismatch(completion.error):
             return  # the failure says nothing about the state
@@ -276,7 +276,7 @@ class RegisterColumns:
         if header.fail_cas == "returned" and isinstance(value, list | tuple) and len(value) == 3:
             current = self.codes.code(value[2])
             self.kind[row] = READ
-            # A refusal that returns the very value that it expected contradicts itself.
+            # A rejection that returns the very value that it expected contradicts itself.
             self.expected[row] = NO_VALUE if current == self.expected[row] else current
         else:
             self.kind[row] = NOT

@@ -43,7 +43,7 @@ _GET: Final = "$client read $key and found $answer"
 _SUMMARIES: Final = {
     UNDELETED: f"$earlier_client's deletion of $key was acknowledged. $delay {_GET}.",
     MISSED_PUT: f"$earlier_client's write of $value to $key was acknowledged. $delay {_GET}.",
-    ABORTED_READ: f"{_GET}, but that change had been refused.",
+    ABORTED_READ: f"{_GET}, but that change had been rejected.",
     GARBAGE_READ: f"{_GET}, but nobody had written that.",
 }
 _ENDINGS: Final = {UNDELETED: ": $answer, the deleted value."}

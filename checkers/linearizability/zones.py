@@ -15,7 +15,7 @@ it to this module to explain conflicts.
 
 Cost: O(n log n) for n steps, to sort the chains.
 
-Limits: returns None if a compare-and-set was refused without returning the state.
+Limits: returns None if a compare-and-set was rejected without returning the state.
 """
 
 from __future__ import annotations

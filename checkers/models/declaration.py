@@ -71,7 +71,7 @@ def get_key(call: Call) -> Any:
     return call.key
 
 
-def _refuse_step(_: Any, call: Call) -> Any:
+def _reject_step(_: Any, call: Call) -> Any:
     raise NotImplementedError(f"the model does not say what {call.f} does")
 
 
@@ -125,7 +125,7 @@ class Model:
         is_transactional: Whether its operations are transactions, which `--check` may check at any isolation level.
         levels: The isolation levels of a model that has only a few, the strongest first. Its checkers know them by
             these names only.
-        begins_empty: Whether its checkers assume an empty initial state, so that `--initial` is refused.
+        begins_empty: Whether its checkers assume an empty initial state, so that `--initial` is rejected.
         untouched: What a read of an untouched object returns if the header has no `initial`, such as a counter's 0. A
             history whose reads return nothing else has not shown that any write arrived.
         begins_full: Whether its objects hold data from the beginning, as a bank does.
@@ -137,7 +137,7 @@ class Model:
 
     name: str
     fs: tuple[str, ...]
-    step: Callable[[Any, Call], Any] = _refuse_step
+    step: Callable[[Any, Call], Any] = _reject_step
     _: KW_ONLY
     initial: Any = None
     key: Callable[[Call], Hashable] = get_key
@@ -170,7 +170,7 @@ class Model:
     @property
     def is_sequential(self) -> bool:
         """Whether it has a `step`, so that its histories can be checked for linearizability."""
-        return self.step is not _refuse_step
+        return self.step is not _reject_step
 
     def choose_start(self, header: Header) -> Model:
         """Return the form of this model that starts as the header says."""

@@ -16,7 +16,7 @@ from splitbrain.history.operations import FAIL
 
 def _step_mutex(held: bool, call: Call) -> Any:
     if call.status == FAIL:
-        # An acquire is refused only while the mutex is held, and the refusal leaves it so.
+        # An acquire is rejected only while the mutex is held, and the rejection leaves it so.
         return held if held else IMPOSSIBLE
     if call.f == "acquire":
         return IMPOSSIBLE if held else True
@@ -24,7 +24,7 @@ def _step_mutex(held: bool, call: Call) -> Any:
 
 
 def _interpret_mutex_failure(call: Call, _: Header) -> Call | None:
-    """Leave out failed calls, except an acquire that was refused because the mutex was held."""
+    """Leave out failed calls, except an acquire that was rejected because the mutex was held."""
     if call.status != FAIL:
         return call
     if call.f == "acquire" and call.error == "held":
@@ -49,7 +49,7 @@ MUTEX: Final = Model(
 
 
 _UNKNOWN_HOLDER: Final = "a token that no client received"
-_REFUSALS: Final = (("acquire", "held"), ("release", "not-holder"))
+_REJECTIONS: Final = (("acquire", "held"), ("release", "not-holder"))
 """Failures that reveal the state of a lock."""
 
 
@@ -76,7 +76,7 @@ def _step_fenced_lock(state: Any, call: Call) -> Any:
 
 
 def _interpret_lock_failure(call: Call, _: Header) -> Call | None:
-    if call.status == FAIL and (call.f, call.error) not in _REFUSALS:
+    if call.status == FAIL and (call.f, call.error) not in _REJECTIONS:
         return None
     return call
 

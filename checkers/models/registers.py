@@ -62,7 +62,7 @@ def _describe_register_call(call: Call) -> str:
         return f"read {format_value(call.result)}"
     if call.f == "write":
         return f"wrote {format_value(call.argument)}"
-    verb = "was refused a change from" if call.status == FAIL else "changed"
+    verb = "was rejected a change from" if call.status == FAIL else "changed"
     return f"{verb} {format_value(call.argument[0])} into {format_value(call.argument[1])}"
 
 

@@ -119,12 +119,12 @@ def _parse_moves(history: History) -> Iterator[RegisterMove | None]:
     for row, status in enumerate(statuses):
         checkpoint()
         f = operations.fs[fs[row]]
-        is_refused = f == "cas" and status == FAIL
-        if is_refused and not history.header.is_mismatch(history.events[completions[row]].error):
+        is_rejected = f == "cas" and status == FAIL
+        if is_rejected and not history.header.is_mismatch(history.events[completions[row]].error):
             continue
         effect = _parse_effect(f, status, values[arguments[row]], values[results[row]], history.header.fail_cas)
         if effect is None:
-            if is_refused:
+            if is_rejected:
                 yield None
             continue
         finds, leaves = effect

@@ -340,7 +340,7 @@ def _format_found(moves: Moves, row: int) -> str:
     result = operations.values[operations.result[row]]
     if operations.fs[operations.f[row]] == "read":
         return format_plain(result)
-    if isinstance(result, list) and len(result) == 3:  # a refusal, with the current value
+    if isinstance(result, list) and len(result) == 3:  # a rejection, with the current value
         return format_plain(result[2])
     expected, _ = operations.values[operations.argument[row]]
     return format_plain(expected)

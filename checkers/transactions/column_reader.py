@@ -361,7 +361,7 @@ def _merge_by_row(batches: Sequence[StepColumns], rows: Ints) -> StepColumns:
 
 
 def _require_plain_values(table: TransactionTable) -> None:
-    """Refuse values that the general reader would encode differently.
+    """Reject values that the general reader would encode differently.
 
     Raises:
         NotPlainError: A number is huge, or a written value is not a number.

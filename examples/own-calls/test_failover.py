@@ -68,5 +68,5 @@ def test_the_store_survives_a_partition(cluster):
 
 @pytest.mark.cluster(nodes=3, options={"server": f"FIXED=1 {SERVER}"})
 def test_the_fixed_store_survives_a_partition(cluster):
-    """Passes: n2 refuses to serve without the leader."""
+    """Passes: n2 rejects to serve without the leader."""
     write_on_both_sides(cluster)

@@ -47,7 +47,7 @@ class Draws:
     seen: int | None = None
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
-        """Let a free thread draw. A stale number does no harm: the store refuses it."""
+        """Let a free thread draw. A stale number does no harm: the store rejects it."""
         thread = ctx.free_thread()
         if thread is None:
             return PENDING, self
@@ -56,7 +56,7 @@ class Draws:
         return draw, self
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        """Learn from draws, and from refusals that tell what the counter was instead."""
+        """Learn from draws, and from rejections that tell what the counter was instead."""
         if event.f == "cas" and event.type == "ok":
             _expected, ticket = event.value
             return Draws(seen=ticket)

@@ -16,7 +16,7 @@ from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.untimed import adapt_to_event_order
 from splitbrain.checkers.models import is_model
 from splitbrain.harness.analysis import suites
-from splitbrain.harness.analysis.models import refuse_ignored_options, warn_of_ignored_options
+from splitbrain.harness.analysis.models import reject_ignored_options, warn_of_ignored_options
 from splitbrain.harness.analysis.options import CheckOptions, parse_session_definition
 from splitbrain.history import Header, History
 from splitbrain.history.infer_model import guess_model
@@ -84,12 +84,12 @@ def _create_checkers(history: History, options: CheckOptions) -> list[Checker]:
         return chosen
     if not is_model(model):
         raise UsageError(f"{options.path}: which model? {_describe_missing_model(history, functions)}.")
-    refuse_ignored_options(options, model)
+    reject_ignored_options(options, model)
     return suites.suite_of(history.header, functions)
 
 
 def _require_unknown_start(checkers: Sequence[Checker], name: str) -> None:
-    """Refuse checkers that would take an unknown first value for an empty one."""
+    """Reject checkers that would take an unknown first value for an empty one."""
     has_such_form = is_model(name) and models.model(name).from_unknown is not None
     if not has_such_form or any(checker.info.name != "linearizability" for checker in checkers):
         raise UsageError(

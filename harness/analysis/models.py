@@ -16,11 +16,11 @@ from splitbrain.history.validate import find_functions
 from splitbrain.verdicts.guarantees import level_of
 
 
-def refuse_ignored_options(options: CheckOptions, name: str) -> None:
+def reject_ignored_options(options: CheckOptions, name: str) -> None:
     """Raise `UsageError` for an option that the checkers of the named model would ignore."""
     model = models.model(name)
     if not model.is_transactional:
-        _refuse_level(options.level, model, name)
+        _reject_level(options.level, model, name)
     if options.initial is not None and model.begins_empty:
         initial = options.header_fields()["initial"]
         if initial not in (None, []):
@@ -32,19 +32,19 @@ def refuse_ignored_options(options: CheckOptions, name: str) -> None:
 
 
 def warn_of_ignored_options(options: CheckOptions, name: str) -> None:
-    """Warn of options that do not suit the named model, where `refuse_ignored_options` lets them pass."""
+    """Warn of options that do not suit the named model, where `reject_ignored_options` lets them pass."""
     functions = find_functions(models.model(name).name)
     if options.fail_cas and functions and "cas" not in functions:  # a model without functions allows any
         warn(f"--fail-cas does not apply: the model {name} has no cas.")
     if options.checkers:  # a custom checker may read the option, so this is no error
         try:
-            refuse_ignored_options(options, name)
+            reject_ignored_options(options, name)
         except UsageError as error:
             warn(str(error))
 
 
-def _refuse_level(level_name: str, model: Model, name: str) -> None:
-    """Refuse an isolation level if the model has no levels, or only weaker ones. `name` is what the user calls it."""
+def _reject_level(level_name: str, model: Model, name: str) -> None:
+    """Reject an isolation level if the model has no levels, or only weaker ones. `name` is what the user calls it."""
     level = level_of(level_name)
     if level is None:
         return

@@ -117,7 +117,7 @@ def can_check(checker: Checker, model: str) -> bool:
 
 
 def require_fit(checkers: Sequence[Checker], model: str, functions: Collection[str]) -> None:
-    """Refuse checkers that are made for another kind of history. They would ignore its writes and blame its reads.
+    """Reject checkers that are made for another kind of history. They would ignore its writes and blame its reads.
 
     Args:
         model, functions: The model of the history, and the functions that occur in it.

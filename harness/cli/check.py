@@ -230,7 +230,7 @@ def _check(options: CheckOptions, progress: Progress) -> CheckResult:
     """
     path = options.path
     if options.sessions:
-        parse_session_definition(options.sessions)  # refuses a mistake before anything is read
+        parse_session_definition(options.sessions)  # rejects a mistake before anything is read
     # Without its plan, a run would be checked as a plain history, and would pass despite a crash or a hang.
     is_run = any((path / name).is_file() for name in ("plan.json", "log.jsonl"))
     run = open_run(path) if is_run else None
@@ -262,7 +262,7 @@ def _find_path(path: Path) -> Path:
 
 
 def _convert(parser: Parser, args: argparse.Namespace) -> int:
-    """Convert the history instead of checking it. Options for checking are refused."""
+    """Convert the history instead of checking it. Options for checking are rejected."""
     for name, value in vars(args).items():
         if name not in ("path", "convert_to", "names", "json") and value != parser.get_default(name):
             flag = "--check-timeout" if name == "budget" else format_flag(name)

@@ -39,7 +39,7 @@ _ONLY_FOR_RUN: Final = {
     "keep": "`splitbrain run --keep` removes old runs",
     "matrix": "`splitbrain run --matrix` tests a guarantee table",
 }
-"""Options of `splitbrain run` that are refused here, with what to do instead."""
+"""Options of `splitbrain run` that are rejected here, with what to do instead."""
 _EXAMPLES: Final = """examples:
   splitbrain hunt etcd --time-limit 1h
   splitbrain hunt --client ./client.py --time-limit 5m \\

@@ -75,7 +75,7 @@ def main(argv: Sequence[str]) -> int:
     """Run the nightly run; returns 1 for findings that count, 2 if something proved nothing, else 0."""
     args, rest = build_parser().parse_known_args(argv)
     args.known = args.known or find_marks(args.file)
-    read_marks(args.known)  # refuse a broken file now, not after hours of runs
+    read_marks(args.known)  # reject a broken file now, not after hours of runs
     nightly = read_nightly(args.file)
     seed = first_seed(clock.utc_now().date())
     configurations = parse_configurations(nightly, args.file.parent, rest, seed)
@@ -86,7 +86,7 @@ def main(argv: Sequence[str]) -> int:
     environments = {select(written.fields).plan.on for written in [*configurations, *hunt_configurations]}
     if len(environments) == 1 and args.executor is None:
         enter_namespace(*environments)
-    # Mistakes are refused now, not hours into the nightly run.
+    # Mistakes are rejected now, not hours into the nightly run.
     shard = args.shard or WHOLE
     resolved = [written.resolve(nightly.runs) for written in configurations]
     given = [GivenSettings(written.given, [resolve(written.fields)]) for written in configurations]

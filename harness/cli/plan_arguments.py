@@ -89,8 +89,8 @@ def read_plan_file(path: Path) -> dict[str, Any]:
         PlanError: The file is invalid, or is a stored plan that names a Python file which the user has never run.
     """
     fields = _read_subject(Subject(plan=path), {})
-    if refusal := system_files.find_refusal(fields.get("system", "")):
-        raise PlanError(refusal)
+    if rejection := system_files.find_rejection(fields.get("system", "")):
+        raise PlanError(rejection)
     return fields
 
 

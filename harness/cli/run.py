@@ -89,7 +89,7 @@ def _replace_help_all(options: Sequence[str]) -> list[str]:
 
 
 def _check_combination(args: argparse.Namespace, test: Test) -> None:
-    """Refuse options that contradict each other, or that would have no effect."""
+    """Reject options that contradict each other, or that would have no effect."""
     for name in ("jobs", "executor", "shard"):
         if getattr(args, name) is not None and args.runs is None:
             raise UsageError(f"--{name} divides many runs: add --runs N, or --matrix.")
@@ -107,7 +107,7 @@ def _require_one_workload(test: Test) -> None:
 
 
 def _require_writable(store: Path) -> None:
-    """Refuse a store that cannot be created, without creating it."""
+    """Reject a store that cannot be created, without creating it."""
     # Try the store itself, or else the nearest directory above it that exists.
     existing = next(directory for directory in (store, *store.absolute().parents) if os.path.lexists(directory))
     try:

@@ -203,7 +203,7 @@ def _apply_defaults(options: Sequence[Option], defaults: Plan) -> list[Option]:
     updated = []
     for option in options:
         value = defaults.options.get(option.name)
-        if type(value) is type(option.default):  # not if it is missing, or has a type that `resolve` will refuse
+        if type(value) is type(option.default):  # not if it is missing, or has a type that `resolve` will reject
             updated.append(msgspec.structs.replace(option, default=value))
         else:
             updated.append(option)
@@ -211,7 +211,7 @@ def _apply_defaults(options: Sequence[Option], defaults: Plan) -> list[Option]:
 
 
 def _add_custom_server(parser: Parser) -> None:
-    """Add the options of the system `custom` if another system is chosen: the help lists them, but they are refused."""
+    """Add the options of the system `custom` if another system is chosen: the help lists them, but they are rejected."""
     group = parser.add_argument_group("your own server, in any language (docs/how-to/test-your-system.md)")
     for option in (CLIENT, CHECK_CLIENT, *CustomServer.options):
         if parser.find_option(format_flag(option.name)) is None:

@@ -109,7 +109,7 @@ def _add_word(subject: Subject, word: str) -> None:
             raise UsageError(f"A run has one plan, not {subject.plan} and {path}; `splitbrain nightly` runs many.")
         subject.plan = path
     else:
-        _refuse_word(word)
+        _reject_word(word)
 
 
 def _is_compose_file(path: Path) -> bool:
@@ -118,8 +118,8 @@ def _is_compose_file(path: Path) -> bool:
     return re.search(rb"^services *:", path.read_bytes(), re.MULTILINE) is not None
 
 
-def _refuse_word(word: str) -> NoReturn:
-    """Refuse a word that is neither a system nor a plan, and say what the user probably wants."""
+def _reject_word(word: str) -> NoReturn:
+    """Reject a word that is neither a system nor a plan, and say what the user probably wants."""
     path = Path(word)
     if path.suffix in HISTORY_SUFFIXES:
         raise UsageError(f"{word} is named like a history: `splitbrain check {word}` checks one.")

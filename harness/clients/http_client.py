@@ -1,7 +1,7 @@
 """The clients of `--client http://{host}:{port}`. They send the requests that the plan declares (`http_requests.py`).
 
 A request is sent once. A change is `fail` only if no connection was made, or if the plan says that its status means a
-refusal. Whatever else goes wrong leaves it `info`. Before the first operation, each request is tried on a key of its
+rejection. Whatever else goes wrong leaves it `info`. Before the first operation, each request is tried on a key of its
 own, because a mistake in the plan would otherwise look like a bug of the service.
 """
 
@@ -321,7 +321,7 @@ class Trial:
         await self._wait_for(key, expected, after=f)
 
     async def _try_long_list(self, key: str) -> None:
-        """Refuse a read that stops growing. Errors and single losses are for the run to check."""
+        """Reject a read that stops growing. Errors and single losses are for the run to check."""
         count = await self._insert(key, range(1, LONG_LIST + 1))
         shown = await self._wait_for_length(key, count, SETTLE_S)
         if not 0 < shown < count:
@@ -405,14 +405,14 @@ class Trial:
             return completion
         if error.startswith(MALFORMED):
             raise SetupError(f"{error.removeprefix(MALFORMED)}.")
-        is_refusal = any(error.startswith(f"http-{status}") for status in self._service.api.refused)
+        is_rejection = any(error.startswith(f"http-{status}") for status in self._service.api.refused)
         is_final = error.startswith(("http-2", "http-3", "http-4", "mismatch")) and not error.startswith("http-429")
         request = self._find_request(f)
         sent = f"`{request.method} {request.path}` ({request.option} in a plan)"
         answer = f"{self._name(f)} got `{error}` from {self._node}, for {sent}"
         if error.startswith("SSLCertVerificationError"):  # a service that is starting may still have a placeholder
             self._deadline_s = min(self._deadline_s, asyncio.get_running_loop().time() + NOT_ALLOWED_S)
-        if is_final and not is_refusal:
+        if is_final and not is_rejection:
             raise SetupError(f"{answer}. {advice} If it means that nothing was done, list it in --http-refused.")
         raise _NotServedError(answer)
 

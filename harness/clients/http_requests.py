@@ -236,7 +236,7 @@ def _parse_headers(flag: str, text: str) -> dict[str, str]:
 
 
 def _check_placeholders(request: Request) -> None:
-    """Refuse unknown placeholders, and a request that lacks one without which a correct service would seem wrong."""
+    """Reject unknown placeholders, and a request that lacks one without which a correct service would seem wrong."""
     flag = format_flag(request.option)
     needed = ["key"]
     known = ["key", "id"]

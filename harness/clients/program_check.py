@@ -6,8 +6,8 @@ the program for what a server does. So a wrong answer is a mistake only if the p
 - It comes `ATTEMPTS` times, each time on a new key, with every node asked, and a right one never comes.
 - If a replica that lags could explain it, the request is repeated for `LAG_S` seconds, and the answer stays wrong.
 
-A refusal or a timeout shows nothing, and the next node is asked. A server that is wrong every single time, even for one
-client and without faults, cannot be told from a wrong program. The message says so, and how to skip the check.
+A rejection or a timeout shows nothing, and the next node is asked. A server that is wrong every single time, even for
+one client and without faults, cannot be told from a wrong program. The message says so, and how to skip the check.
 
 Last, a proxy loses the answer to a write that the server has carried out. The program must neither call that `fail`,
 nor make it happen twice.
@@ -38,7 +38,7 @@ from splitbrain.workloads.client_examples import Example, Exchange, insert_key
 ATTEMPTS: Final = 8
 LAG_S: Final = 10.0
 FIRST_SUCCESS_S: Final = 3.0
-"""How long a cluster may refuse everything, as while it elects a leader. After that, the run goes on unchecked."""
+"""How long a cluster may reject everything, as while it elects a leader. After that, the run goes on unchecked."""
 PAUSE_S: Final = 0.2
 REQUEST_S: Final = 2.0
 SILENCE_S: Final = 0.3
@@ -125,8 +125,8 @@ class ClientCheck:
             while wrong is None and not self._has_success and loop.time() < give_up_s:
                 await asyncio.sleep(PAUSE_S)
                 wrong = await self._find_repeated_mistake(example)
-            if wrong is not None and _is_refusal(wrong):
-                wrong = await self._confirm_refusal(example, control=examples[0])
+            if wrong is not None and _is_rejection(wrong):
+                wrong = await self._confirm_rejection(example, control=examples[0])
             if wrong is not None:
                 cause = (wrong.request.f, _describe_kind(wrong))  # one cause often shows in several examples
                 self.mistakes.setdefault(cause, _describe(wrong, example))
@@ -161,8 +161,8 @@ class ClientCheck:
             return None
         return next((wrong for wrong in wrong_answers if not wrong.may_be_lag), wrong_answers[0])
 
-    async def _confirm_refusal(self, example: Example, control: Example) -> WrongAnswer | None:
-        """Return the refusal of an example if it comes between two successes, and so is not due to an election."""
+    async def _confirm_rejection(self, example: Example, control: Example) -> WrongAnswer | None:
+        """Return the rejection of an example if it comes between two successes, and so is not due to an election."""
         if example is control:
             return None
         node = self._nodes[0]
@@ -373,7 +373,7 @@ def _could_be_stale(exchange: Exchange, key: str, completion: Op) -> bool:
     return not is_formal and not _contains(completion.value, exchange, key)
 
 
-def _is_refusal(wrong: WrongAnswer) -> bool:
+def _is_rejection(wrong: WrongAnswer) -> bool:
     return not wrong.rule and _check(wrong.exchange, _find_key(wrong.request), wrong.completion) == UNCLEAR
 
 

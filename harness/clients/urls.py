@@ -294,7 +294,7 @@ class UrlClients(System):
         """Create the run's data, as soon as the cluster allows it. `deadline_s` is a time on the event loop's clock.
 
         Raises:
-            SetupError: The time is over, or the servers keep refusing the login.
+            SetupError: The time is over, or the servers keep rejecting the login.
         """
         loop = asyncio.get_running_loop()
         self.servers = cluster
@@ -314,8 +314,8 @@ class UrlClients(System):
             except Exception as error:  # a driver may raise anything
                 reason = _describe(error)
                 self._may_have_created |= NOTHING_CREATED.search(reason) is None
-                is_refused = NOT_ALLOWED.search(reason) is not None
-                give_up_s = min(give_up_s, loop.time() + NOT_ALLOWED_S) if is_refused else deadline_s
+                is_rejected = NOT_ALLOWED.search(reason) is not None
+                give_up_s = min(give_up_s, loop.time() + NOT_ALLOWED_S) if is_rejected else deadline_s
                 if loop.time() >= give_up_s:
                     self.servers = None
                     self._half_prepared = cluster
@@ -346,7 +346,7 @@ class UrlClients(System):
     async def end_run(self, *, removes: bool) -> None:
         """Remove the run's data if asked to, and close what the clients share."""
         servers = self.servers or self._half_prepared
-        # If the servers refused every attempt, removal is best effort, since `cleanup` would be refused too.
+        # If the servers refused every attempt, removal is best effort, since `cleanup` would be rejected too.
         must_remove = self._change is not None and (self.servers is not None or self._may_have_created)
         try:
             if removes and servers is not None:

@@ -195,7 +195,7 @@ def switch_user(user: str) -> None:
         os.setgid(gid)
         os.setuid(uid)
         return
-    # Root is the only user of this namespace, and servers such as PostgreSQL refuse to run as root. In a nested
+    # Root is the only user of this namespace, and servers such as PostgreSQL reject to run as root. In a nested
     # namespace, the same user has another number and no rights.
     if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWUSER) != 0:
         raise OSError(ctypes.get_errno(), "unshare failed")

@@ -90,7 +90,7 @@ def list_facts(plan: Plan) -> dict[str, FaultFacts]:
 
 
 def validate_names(plan: Plan) -> None:
-    """Refuse a plan that names a fault, a shape of partitions or a target that does not exist.
+    """Reject a plan that names a fault, a shape of partitions or a target that does not exist.
 
     Raises:
         PlanError: A name is unknown. The message suggests the closest one.
@@ -104,7 +104,7 @@ def validate_names(plan: Plan) -> None:
 
 
 def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = NOTHING) -> None:
-    """Refuse a plan with a fault that its environment cannot inject, before anything starts.
+    """Reject a plan with a fault that its environment cannot inject, before anything starts.
 
     Args:
         offered: What the environment and the system let faults do, as in `FaultKind.needs`.

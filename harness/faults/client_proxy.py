@@ -160,7 +160,7 @@ class ClientProxy:
 class _Listener:
     """Stands in for one port of one node.
 
-    While the server is down, it refuses connections. Otherwise every operation would be indeterminate, and not failed.
+    While the server is down, it rejects connections. Otherwise every operation would be indeterminate, and not failed.
     """
 
     def __init__(self, proxy: ClientProxy, node: str, find_address: Callable[[], tuple[str, int]]) -> None:

@@ -4,7 +4,7 @@ The evidence is each clock's measured offset. Drift shows in two readings, READI
 clocks are read as well: if all of them move alike, the fault did not change the node's own clock.
 
 Jumps range over several orders of magnitude, because what breaks at 50 ms need not break at 5 s, and the other way
-round (some systems refuse large steps). A system that measures its timeouts on a monotonic clock notices none of this.
+round (some systems reject large steps). A system that measures its timeouts on a monotonic clock notices none of this.
 """
 
 from __future__ import annotations

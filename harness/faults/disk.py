@@ -107,7 +107,7 @@ class Corruption:
         return Evidence(text, proven=True, detail=detail)
 
     async def heal(self, nodes: Nodes) -> Evidence:
-        """Start the servers. A server may legitimately refuse damaged files and stop."""
+        """Start the servers. A server may legitimately reject damaged files and stop."""
         await on_each_node(nodes, self._processes.start)
         states = await on_each_node(nodes, self._processes.state)
         text = f"started, now {describe_nodes(nodes, states)}; the damage stays"
@@ -166,7 +166,7 @@ DISK_FULL: Final = _disk_fault(
     differs="Only the data directory is affected, not the logs or /tmp.",
 )
 DISK_READ_ONLY: Final = _disk_fault(
-    "make disks refuse writes",
+    "make disks reject writes",
     "read-only",
     damage="until restarted",
     real_event="After an error, the kernel makes a file system read-only.",

@@ -28,8 +28,8 @@ class Membership:
         """Remove the first of the nodes, and wait until the leader no longer counts it."""
         node = nodes[0]
         loop = asyncio.get_running_loop()
-        refusal = await self._system.remove_node(self._cluster, node)
-        wait_s = WAIT_S if refusal is None else 0.0
+        rejection = await self._system.remove_node(self._cluster, node)
+        wait_s = WAIT_S if rejection is None else 0.0
         deadline_s = loop.time() + wait_s
         members = await self._system.members(self._cluster)
         while loop.time() < deadline_s and (members is None or node in members):
@@ -38,8 +38,8 @@ class Membership:
 
         text = "there is no leader" if members is None else f"members: {' '.join(members)}"
         is_removed = members is not None and node not in members
-        if refusal is not None:
-            text = f"{refusal}; {text}"
+        if rejection is not None:
+            text = f"{rejection}; {text}"
             if not is_removed:
                 raise NotNow(text)
         return Evidence(text, proven=is_removed, detail=f"without {node}")
@@ -51,7 +51,7 @@ class Membership:
             InfrastructureError: The node is still not a member after WAIT_S.
         """
         node = nodes[0]
-        refusal = None
+        rejection = None
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + WAIT_S
         while loop.time() < deadline_s:
@@ -59,9 +59,9 @@ class Membership:
             if members is not None:  # there is a leader
                 if node in members:
                     return Evidence(f"members: {' '.join(members)}", proven=True)
-                refusal = await self._system.add_node(self._cluster, node)
+                rejection = await self._system.add_node(self._cluster, node)
             await asyncio.sleep(POLL_S)
-        raise InfrastructureError(f"{node} could not be added again: {refusal or 'there is no leader'}.")
+        raise InfrastructureError(f"{node} could not be added again: {rejection or 'there is no leader'}.")
 
 
 def _make_membership(context: FaultContext) -> Membership:

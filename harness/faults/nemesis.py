@@ -400,7 +400,7 @@ def _find_rival_on_same_link(
     """Return an active fault on a link that this partition is to cut. A fault with unknown links counts too."""
     assert isinstance(runner.fault, Partition) and runner.fault.exact_cuts is not None
     cuts = resolve_cuts(runner.fault.exact_cuts, runner.fault.nodes, view)
-    if isinstance(cuts, str):  # no node has this role: the fault itself will refuse
+    if isinstance(cuts, str):  # no node has this role: the fault itself will reject
         return None
     links = {frozenset(cut) for cut in cuts}  # without direction
     for rival in rivals:

@@ -56,7 +56,7 @@ SUCCESSES_MIN: Final = 20
 SUCCESS_SHARE_MIN: Final = 0.1
 """A kind of operation with fewer successes than `SUCCESSES_MIN` needs this many for each try outside the faults."""
 PLAIN_FUNCTIONS: Final = ("add", "append", "enqueue", "increment", "read", "write")
-"""Operations that a healthy system has no reason to refuse, unlike a compare-and-set or a transaction."""
+"""Operations that a healthy system has no reason to reject, unlike a compare-and-set or a transaction."""
 DOWN_SHARE_MAX: Final = 0.9
 """How much of the time before the final reads a cluster may be down, in outages of `OUTAGE_S` or more."""
 COMEBACKS_MIN: Final = 3
@@ -174,7 +174,7 @@ def _need_service(run: RecordedRun) -> Iterator[Gap]:
         yield Gap(f"The cluster was unavailable for {down_s:.1f} {of_the_phase}.", advice)
     elif last_pause_s >= patience_s:
         yield Gap(last_outage, is_tolerated=True)
-    elif down_s > length_s / 2:  # a correct system may refuse to serve during faults, but then little was tested
+    elif down_s > length_s / 2:  # a correct system may reject to serve during faults, but then little was tested
         detail = f"The cluster was unavailable for {down_s:.1f} {of_the_phase}. {_describe_operations(run)}"
         yield Gap(detail, is_tolerated=True, caveat="the cluster was unavailable most of the time")
     yield from _find_outage_of_a_majority(run, end_ns)
@@ -279,7 +279,7 @@ def _need_proven_faults(run: RecordedRun) -> Iterator[Gap]:
     """A few faults may lack evidence, if they were healed and another fault of their kind has evidence."""
     faults = [fault for fault in run.faults if not fault.hit_nothing]
     proven_kinds = {fault.kind for fault in faults if fault.injected_proven}
-    # A kill is healed by starting the server, and a damaged server is right to refuse that.
+    # A kill is healed by starting the server, and a damaged server is right to reject that.
     healable = [fault for fault in faults if not fault.facts.crashes or run.may_stay_down.isdisjoint(fault.nodes)]
     unproven_by_event = {
         ("start", "took effect"): [fault for fault in faults if not fault.injected_proven],

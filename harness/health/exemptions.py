@@ -143,8 +143,8 @@ def _exits_under_healed_damage(faults: Sequence[FaultWindow], exits: Sequence[Se
             yield _since(fault, (SERVER_EXIT,), (node,), until_ns)
 
 
-def _refusals_until_restart(faults: Sequence[FaultWindow], exits: Sequence[ServerExit]) -> Iterator[Exemption]:
-    """After a failed write, a server may refuse to serve until its next start."""
+def _rejections_until_restart(faults: Sequence[FaultWindow], exits: Sequence[ServerExit]) -> Iterator[Exemption]:
+    """After a failed write, a server may reject to serve until its next start."""
     for fault in faults:
         if fault.facts.damage != "until restarted":
             continue
@@ -180,4 +180,4 @@ def _until_restart(fault: FaultWindow, starts_ns: Iterable[int]) -> float:
     return min((start_ns - 1 for start_ns in starts_ns if start_ns >= fault.healing_ns), default=END_OF_RUN)
 
 
-NODE_SOURCES: Final = (_lasting_damage, _exits_under_healed_damage, _refusals_until_restart, _explained_exits)
+NODE_SOURCES: Final = (_lasting_damage, _exits_under_healed_damage, _rejections_until_restart, _explained_exits)

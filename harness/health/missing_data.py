@@ -50,8 +50,8 @@ def check_data_exists(history: History, faults: Sequence[FaultWindow], node_coun
     answers = find_final_answers(history.events)
     if answers.serving or any(fault.stop_ns is None for fault in faults):
         return None
-    last_refusals = {node: refusals[-1] for node, refusals in answers.refusals.items()}
-    denials = {node: refusal for node, refusal in last_refusals.items() if DOES_NOT_EXIST.search(refusal.error)}
+    last_rejections = {node: rejections[-1] for node, rejections in answers.rejections.items()}
+    denials = {node: rejection for node, rejection in last_rejections.items() if DOES_NOT_EXIST.search(rejection.error)}
     if 2 * len(denials) <= node_count:
         return None
     acknowledged = [op for op in history.events if op.type == "ok" and may_write(op)]

@@ -36,7 +36,7 @@ from splitbrain.verdicts.result import Gap
 PATIENCE_S: Final = 10.0
 """How long an outage may last at the end of a run, or during faults that spare a majority."""
 FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
-"""Operations that must succeed among the final reads. Others may be refused, as when a queue is empty."""
+"""Operations that must succeed among the final reads. Others may be rejected, as when a queue is empty."""
 ADVICE_RERUN: Final = "Run it again and let it finish."
 HOPS: Final = {"read-your-writes": "write", "monotonic-reads": "read"}
 """A read tests such a guarantee across replicas if it follows this operation of its session on another node."""

@@ -243,7 +243,7 @@ def list_late_readers(run: RecordedRun) -> list[str]:
     """List the nodes that served none of the final reads, but passed the probe of reads afterwards."""
     passed = [result.node for result in run.probes if result.probe == "reads" and result.has_passed]
     answers = run.final_answers
-    return [node for node in answers.refusals if node in passed or (CLUSTER in passed and not answers.serving)]
+    return [node for node in answers.rejections if node in passed or (CLUSTER in passed and not answers.serving)]
 
 
 def _need_responsive_nodes(run: RecordedRun) -> Iterator[Gap]:
@@ -365,8 +365,8 @@ def _describe_recovery(run: RecordedRun) -> str:
     if _find_crashed(run) or check_recovery(run) is not None:
         return ""
     sentence = "The cluster was healthy at the end."
-    if refusing := run.final_answers.refusals:
-        sentence = f"The cluster served at the end, but not at {', '.join(refusing)}."
+    if rejecting := run.final_answers.rejections:
+        sentence = f"The cluster served at the end, but not at {', '.join(rejecting)}."
     elif run.faults and not _has_passed("writes", run):
         sentence = "The cluster served at the end; the recovery of writes was not tested."
     return " ".join(filter(None, [sentence, describe_longest(run.recovery_times)]))

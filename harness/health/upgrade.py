@@ -78,8 +78,8 @@ def _find_versions_apart(run: RecordedRun) -> Iterator[Gap]:
             return
         if len(idle_versions) == 1:
             [version] = idle_versions
-            refusal_count = np.count_nonzero(sent_to[version] & _select_undisturbed(run, node))
-            if refusal_count >= SHUT_OUT_MIN:
+            rejection_count = np.count_nonzero(sent_to[version] & _select_undisturbed(run, node))
+            if rejection_count >= SHUT_OUT_MIN:
                 shut_out_version = version
 
     detail = "The old and the new version never served side by side"

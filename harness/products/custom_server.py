@@ -28,8 +28,8 @@ from splitbrain.harness.products.placeholders import (
     fill_placeholders,
     list_port_names,
     names_address,
-    refuse_typos,
-    refuse_unknown_ports,
+    reject_typos,
+    reject_unknown_ports,
     treats_first_apart,
 )
 from splitbrain.history.circumstances import ClusterStatus
@@ -182,8 +182,8 @@ class CustomServer(System):
             raise PlanError("Say which image your server runs in: --image IMAGE, such as python:3.12.")
         ports = _number_ports(int(settings["server_port"]) or DEFAULT_PORT, settings)
         for name in COMMAND_OPTIONS:
-            refuse_typos(format_flag(name), settings[name])
-            refuse_unknown_ports(format_flag(name), insert_values(settings[name]), ports)
+            reject_typos(format_flag(name), settings[name])
+            reject_unknown_ports(format_flag(name), insert_values(settings[name]), ports)
 
         system = copy.copy(self)
         system.settings = settings

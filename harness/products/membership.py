@@ -45,10 +45,10 @@ class Elastic(System):
 
     async def add_node(self, cluster: Cluster, node: str) -> str | None:
         """Add a node as a new member, and wipe its data: the cluster would reject its old identity."""
-        refusal = await self._ask_leader(cluster, self.add_member, node)
-        if refusal is None:
+        rejection = await self._ask_leader(cluster, self.add_member, node)
+        if rejection is None:
             await self.members_of(cluster)[node].restart(wipe=True)
-        return refusal
+        return rejection
 
     async def _ask_leader(self, cluster: Cluster, ask: Callable[[Node, Node], Any], node: str) -> str | None:
         leader = await self.leader(cluster)

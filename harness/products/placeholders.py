@@ -7,7 +7,7 @@
     {addresses:http://{host}:{port}}         a list with this text for each node
     {if-first:TEXT} {unless-first:TEXT}      text for the first node only, or for all others
 
-Braces have other uses: `${VAR}`, JSON, awk, jq, templates. So a word in braces is refused only if it resembles a
+Braces have other uses: `${VAR}`, JSON, awk, jq, templates. So a word in braces is rejected only if it resembles a
 placeholder. Those other uses are nearly always quoted, so between quotes only two swapped letters count as a typo.
 """
 
@@ -175,7 +175,7 @@ def _takes_argument(name: str, argument: str) -> bool:
 # ── mistakes ─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def refuse_typos(flag: str, command: str) -> None:
+def reject_typos(flag: str, command: str) -> None:
     """Raise PlanError if the command of this option has a mistyped placeholder."""
     for word in WORD_IN_BRACES.findall(command):
         for name in NAMES:
@@ -187,10 +187,10 @@ def refuse_typos(flag: str, command: str) -> None:
             raise PlanError(
                 f"{flag}: {{{word}}} is no placeholder. {advice} To pass it on as it is, quote it: '{{{word}}}'."
             )
-    _refuse_wrong_arguments(flag, QUOTED.sub(_blank_unless_filled, command))
+    _reject_wrong_arguments(flag, QUOTED.sub(_blank_unless_filled, command))
 
 
-def refuse_unknown_ports(flag: str, command: str, known: Collection[str]) -> None:
+def reject_unknown_ports(flag: str, command: str, known: Collection[str]) -> None:
     """Raise PlanError if the command of this option names a port at which no server was told to listen."""
     for name in list_port_names(command):
         if name not in known:
@@ -200,7 +200,7 @@ def refuse_unknown_ports(flag: str, command: str, known: Collection[str]) -> Non
             )
 
 
-def refuse_in_client(command: str) -> None:
+def reject_in_client(command: str) -> None:
     """Raise PlanError if a client's command has a placeholder, which nothing would fill in."""
     for word in _find_unquoted(command):
         if word in NAMES:
@@ -210,7 +210,7 @@ def refuse_in_client(command: str) -> None:
             )
 
 
-def _refuse_wrong_arguments(flag: str, unquoted: str) -> None:
+def _reject_wrong_arguments(flag: str, unquoted: str) -> None:
     """Raise PlanError for a word and a colon after a brace, if that resembles a placeholder and is none."""
     for match in WORD_BEFORE_COLON.finditer(unquoted):
         word = match[1]

@@ -82,7 +82,7 @@ def wheel(requirement: str, *programs: str, path: str = "", user: str = "") -> R
         requirement: The wheel, as "name==version".
         programs: Self-contained programs in the wheel.
         path: A directory of programs that need the whole wheel. The wheel is copied, and the directory is put on PATH.
-        user: An account to add, for servers that refuse to run as root.
+        user: An account to add, for servers that reject to run as root.
     """
 
     def fetch(directory: Path, architecture: str) -> None:
@@ -149,7 +149,7 @@ def conda(package: str, *files: str, user: str = "", on: Recipe | None = None) -
     Args:
         package: As "name=version".
         files: Glob patterns of the files and directories to keep: "bin/mysqld", "lib/*.so*". Each must match something.
-        user: An account to add, for servers that refuse to run as root.
+        user: An account to add, for servers that reject to run as root.
         on: The recipe of an image to add the files to; None for the plain Debian.
     """
     base = on or Recipe("ARG BASE\nFROM ${BASE}\n")
@@ -211,7 +211,7 @@ def _archive(package: str, prefix: Path, patterns: Sequence[str], target: Path) 
 
 
 def _compile_main(directory: Path, module: str, name: str, architecture: str) -> None:
-    """Build the main package at the top of a module. `go install` would refuse to put it here for another processor."""
+    """Build the main package at the top of a module. `go install` would reject to put it here for another processor."""
     source = directory / f"source-{name}"
     source.mkdir()
     go = _find_go(directory)
@@ -222,7 +222,7 @@ def _compile_main(directory: Path, module: str, name: str, architecture: str) ->
 
 
 def _compile(directory: Path, module: str, name: str, call: str, architecture: str) -> None:
-    """Build a main package of our own: `go install` refuses modules whose go.mod replaces others."""
+    """Build a main package of our own: `go install` rejects modules whose go.mod replaces others."""
     # "go.etcd.io/etcd/server/v3@v3.6.17" and "etcdmain.Main(os.Args)" import go.etcd.io/etcd/server/v3/etcdmain.
     path, _, version = module.partition("@")
     function, _, _ = call.partition("(")

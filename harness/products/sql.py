@@ -3,9 +3,9 @@
     def open(self, node, options, deadline_s, writable):
         return psycopg.connect(...)       # a DB-API connection in autocommit mode
 
-Every key is a row of one table: its value as JSON, and a number that grows with each write. What a server refuses
+Every key is a row of one table: its value as JSON, and a number that grows with each write. What a server rejects
 before a commit was sent did not happen. An error of the commit itself leaves that open, unless its SQLSTATE belongs to
-`Sql.refusals`.
+`Sql.rejections`.
 
     --read primary     reads go where writes go
     --read replica     reads go to the client's own node
@@ -74,8 +74,8 @@ class Sql(KeyValue):
     """A product that speaks SQL.
 
     Attributes:
-        refusals: Classes of SQLSTATE that say: this did not happen. 40 is a rollback, 25 a read-only server, 22 a
-            value that is too long. The code `UNKNOWN` never counts as a refusal.
+        rejections: Classes of SQLSTATE that say: this did not happen. 40 is a rollback, 25 a read-only server, 22 a
+            value that is too long. The code `UNKNOWN` never counts as a rejection.
         begin: The statements that start a transaction at the isolation level `{level}`.
         upsert: Writes a row whether it exists or not. Parameters: key, value, value.
         append: Appends an element to a JSON list, or creates the row. Parameters: key, list with the element, element.
@@ -87,7 +87,7 @@ class Sql(KeyValue):
     has_versions = False
     only_leader_answers = True
     reads_ranges = True
-    refusals: Sequence[str] = ("40", "25", "22", "23", "42", "55")
+    rejections: Sequence[str] = ("40", "25", "22", "23", "42", "55")
     begin: Sequence[str] = ("BEGIN ISOLATION LEVEL {level}",)
     upsert: str = f"{INSERT} ON CONFLICT (k) DO UPDATE SET v = %s, n = splitbrain.n + 1"
     append: str = (
@@ -168,8 +168,8 @@ class SqlStore:
         # Version 0 means that there was no row.
         try:
             self._execute(INSERT, (key, text))
-        except Refused as refusal:
-            if _sqlstate(refusal.__cause__).startswith(DUPLICATE):  # another client inserted it first
+        except Refused as rejection:
+            if _sqlstate(rejection.__cause__).startswith(DUPLICATE):  # another client inserted it first
                 return None
             raise
         return 1
@@ -282,13 +282,13 @@ class SqlStore:
         try:
             connection.execute("COMMIT")
         except Exception as error:
-            self._abort(connection, error)  # a refusal may leave the transaction open, for a later commit to include
+            self._abort(connection, error)  # a rejection may leave the transaction open, for a later commit to include
             raise self._classify(error) from error
 
     def _classify(self, error: Exception) -> Exception:
         """Convert the error to `Refused` if its SQLSTATE says that nothing happened."""
         code = _sqlstate(error)
-        if code[:2] in self._product.refusals and code != UNKNOWN:
+        if code[:2] in self._product.rejections and code != UNKNOWN:
             return Refused(describe(error))
         return error
 

@@ -46,7 +46,7 @@ def read_result(run: Run) -> Result:
                 " `splitbrain check` writes a new one."
             )
     # A Python file on a command line is executed. One in a stored plan is not.
-    command = FROM_FILE if system_files.find_refusal(plan.system) else repeat_command(plan)
+    command = FROM_FILE if system_files.find_rejection(plan.system) else repeat_command(plan)
     return msgspec.structs.replace(result, repeat=result.repeat and command)
 
 

@@ -33,7 +33,7 @@ from splitbrain.base.shell import KILL_SESSION, ShellCommand
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS
 from splitbrain.harness.faults.targets import ClusterView, validate
-from splitbrain.harness.products.placeholders import fill_placeholders, list_port_names, refuse_typos
+from splitbrain.harness.products.placeholders import fill_placeholders, list_port_names, reject_typos
 from splitbrain.history.faults import WITHOUT_PROOF
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.system import System
@@ -116,7 +116,7 @@ def check_custom_faults(plan: Plan, system: System) -> None:
         if own.target:
             validate(own.target, plan.node_names())
         for field, command in own.list_commands().items():
-            refuse_typos(f"custom_faults.{name}.{field}", command)
+            reject_typos(f"custom_faults.{name}.{field}", command)
             for port in list_port_names(command):
                 if port not in system.ports:
                     raise PlanError(f"custom_faults.{name}.{field}: {plan.system} has no port {port!r}.")

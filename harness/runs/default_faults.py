@@ -20,7 +20,7 @@ from splitbrain.plan import Plan
 from splitbrain.plan.plan import FAULT_FIELDS
 
 NEEDED: Final = ("partition", "kill")
-"""A default run that cannot inject these would test little. It is refused, with advice."""
+"""A default run that cannot inject these would test little. It is rejected, with advice."""
 KINDS: Final = (*NEEDED, "pause", "clock-skew", "power")
 CLIENT_KINDS: Final = ("lost-answer", "lost-request", "client-delay", "client-reset")
 """The default where servers are only known by their addresses."""

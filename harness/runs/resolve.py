@@ -1,4 +1,4 @@
-"""Turns a plan into a test: looks up its names, fills in what it leaves out, and refuses it if it cannot run.
+"""Turns a plan into a test: looks up its names, fills in what it leaves out, and rejects it if it cannot run.
 
     test = resolve({"system": "etcd", "options": {"read": "serializable"}})
     test.plan.on, test.plan.nodes       # "docker", 3: the defaults of etcd
@@ -33,7 +33,7 @@ from splitbrain.harness.faults.catalogue import (
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs, check_targets
 from splitbrain.harness.faults.targets import with_nodes_for_services
 from splitbrain.harness.products.custom_server import CustomServer
-from splitbrain.harness.products.placeholders import refuse_in_client
+from splitbrain.harness.products.placeholders import reject_in_client
 from splitbrain.harness.runs import guarantees
 from splitbrain.harness.runs.custom_faults import check_custom_faults, declare_custom_faults
 from splitbrain.harness.runs.default_faults import (
@@ -339,7 +339,7 @@ def _with_addresses_of_url(plan: Plan, clients: UrlClients, environment: Environ
 
 
 def _require_subclass(plugin: object, base: type[Base]) -> Base:
-    """Refuse a system or a workload that would lack the defaults of its base class."""
+    """Reject a system or a workload that would lack the defaults of its base class."""
     if not isinstance(plugin, base):
         name = plugin.__name__ if isinstance(plugin, type) else type(plugin).__name__
         raise PlanError(f"Expected an instance of a subclass of {base.__module__}.{base.__name__}, but got {name}.")
@@ -435,7 +435,7 @@ def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
     if url_clients := find_url_clients(plan.options):
         return with_url_clients(system, url_clients, plan)
     if plan.options.get(CLIENT.name):
-        refuse_in_client(str(plan.options[CLIENT.name]))
+        reject_in_client(str(plan.options[CLIENT.name]))
         return with_client_programs(system, plan, workload)
     return system
 
@@ -474,7 +474,7 @@ def _check_option(option: Option, value: Setting) -> Setting:
 
 
 def _check_passwords(plan: Plan) -> None:
-    """Refuse a plan or a command that was copied from a stored run, where its passwords are masked."""
+    """Reject a plan or a command that was copied from a stored run, where its passwords are masked."""
     if any(passwords.MASK in command for command in plan.list_fault_commands()):
         raise PlanError(
             f"A password in custom_faults is masked as {passwords.MASK}, since no run stores one."
@@ -489,7 +489,7 @@ def _check_passwords(plan: Plan) -> None:
 
 
 def _check_numbers(plan: Plan) -> None:
-    """Refuse numbers that are out of range. The comparisons are negated, so that they refuse NaN too."""
+    """Reject numbers that are out of range. The comparisons are negated, so that they reject NaN too."""
     for name in POSITIVE_FIELDS:
         value = getattr(plan, name)
         if not value > 0:
@@ -523,7 +523,7 @@ def find_misfit(plan: Plan, system: System, workload: Workload) -> str:
 
 
 def _check_fit(test: Test) -> None:
-    """Refuse a test whose system, workload, checkers and faults don't go together."""
+    """Reject a test whose system, workload, checkers and faults don't go together."""
 
     plan = test.plan
     workload = test.workload
@@ -547,7 +547,7 @@ def _check_fit(test: Test) -> None:
 
 
 def _check_environment(test: Test) -> None:
-    """Refuse a test whose environment cannot run its system or inject its faults."""
+    """Reject a test whose environment cannot run its system or inject its faults."""
     plan = test.plan
     if unsuitable := test.environment.why_unsuitable(test.system):
         raise PlanError(f"{plan.system} {unsuitable}.")
@@ -569,7 +569,7 @@ def _preflight(test: Test) -> None:
     test.build_environment().preflight(test.system)
 
 
-# ── advice after a refusal ───────────────────────────────────────────────────────────────────────────────────────────
+# ── advice after a rejection ──────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _suggest_options(test: Test) -> str:

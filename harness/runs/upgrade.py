@@ -50,7 +50,7 @@ CLOCK_CHECKS: Final = 3
 
 
 def check_upgrade(test: ResolvedTest) -> None:
-    """Refuse an upgrade that cannot be made here, or that the product's makers do not support.
+    """Reject an upgrade that cannot be made here, or that the product's makers do not support.
 
     Raises:
         PlanError: The message says which of the two it is.
@@ -86,12 +86,12 @@ def check_upgrade(test: ResolvedTest) -> None:
     is_old_version_known = bool(system.requested_version) or plan.options["image"] in IMAGE_SOURCES
     if not is_old_version_known:
         return
-    refusal = _find_refusal(system, system.version, newer.version)
-    if refusal:
-        raise PlanError(refusal)
+    rejection = _find_rejection(system, system.version, newer.version)
+    if rejection:
+        raise PlanError(rejection)
 
 
-def _find_refusal(system: System, old: str, new: str) -> str:
+def _find_rejection(system: System, old: str, new: str) -> str:
     """Say why this upgrade is not supported; "" if it is."""
     objection = system.upgrades.find_objection(old, new)
     if not objection:
@@ -288,7 +288,7 @@ class RollingUpgrade:
     async def _retry_without_preload(self, node: str) -> bool:
         """If a new version has exited with libfaketime loaded, start it without. Returns whether it was started.
 
-        Some programs refuse a preloaded library. So only an exit without ours counts against the new version.
+        Some programs reject a preloaded library. So only an exit without ours counts against the new version.
         """
         if not self._cluster.stop_preloading(node):
             return False
@@ -318,9 +318,9 @@ class RollingUpgrade:
         raise SetupError(f"Clock faults would miss the new version on {node}: {reason}.")
 
     def _require_support(self, old: str, new: str) -> None:
-        refusal = _find_refusal(self._system, old, new)
-        if refusal:
-            raise SetupError(refusal)
+        rejection = _find_rejection(self._system, old, new)
+        if rejection:
+            raise SetupError(rejection)
 
     def _name_old_version(self) -> str:
         if self._plan.options.get("image", "") in IMAGE_SOURCES:

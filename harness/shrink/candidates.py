@@ -126,7 +126,7 @@ def _run_candidate(
             test = resolve(plan)
         else:
             test = resolve(plan, system=original.system, workload=original.workload)
-    except PlanError:  # an edit went too far, and `splitbrain run` would refuse its plan
+    except PlanError:  # an edit went too far, and `splitbrain run` would reject its plan
         return None, 0
     with scratch_directory() as directory:
         finished = execute(test, directory, cpu_limit_s=choose_limit_s(plan, slowness))

@@ -23,7 +23,7 @@ PLAN = {plan}
 
 
 def {name}():
-    # These operations suffice to show the bug, but not to prove a correct system valid: it may even refuse them.
+    # These operations suffice to show the bug, but not to prove a correct system valid: it may even reject them.
     # So this test complements those that call assert_valid() on whole runs.
     run_plan(PLAN).assert_no_violation()
 '''

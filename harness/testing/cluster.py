@@ -390,7 +390,7 @@ def resolve_for_test(fields: Fields, system: System | None = None, workload: Wor
     """Resolve the plan of a cluster that a test drives. Its `nemesis` has the fault types that the test may inject.
 
     Raises:
-        PlanError, InfrastructureError: `splitbrain run` would refuse the plan on this machine, or it is simulated.
+        PlanError, InfrastructureError: `splitbrain run` would reject the plan on this machine, or it is simulated.
     """
     for name in ("faults", "operations", "scenarios", "stop_on_violation"):
         if fields.get(name):

@@ -73,7 +73,7 @@ def run_plan(
             kept in the default store, and so is a simulated one once an assertion about it fails.
 
     Raises:
-        PlanError, InfrastructureError: `splitbrain run` would refuse the plan on this machine.
+        PlanError, InfrastructureError: `splitbrain run` would reject the plan on this machine.
     """
     if isinstance(plan, Plan):
         plan = msgspec.structs.replace(plan, system=allow_if_file(plan.system))

@@ -297,7 +297,7 @@ def _describe_answer(call: ClientCall) -> str:
     if call.status == "ok":
         return f'. {call.node or "The system"} says "done".'
     if call.status == "fail":
-        return ", but the transaction fails." if call.f == "txn" else ", but is refused."
+        return ", but the transaction fails." if call.f == "txn" else ", but is rejected."
     return ", and gets no answer."
 
 

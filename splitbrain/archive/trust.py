@@ -35,7 +35,7 @@ def is_trusted(stored: Plan) -> bool:
 
 
 def _is_harmless(plan: Plan) -> bool:
-    """A simulation starts no programs. `resolve` refuses commands there."""
+    """A simulation starts no programs. `resolve` rejects commands there."""
     return plan.on == "sim"
 
 

@@ -132,7 +132,7 @@ def find_meant(name: str, known: Iterable[str]) -> str | None:
 def describe_installation(package: str) -> str:
     """Say how to install a package beside splitbrain, as the end of a sentence.
 
-    The command names this interpreter, because Debian refuses a bare `pip install`. It names no extra of ours, because
+    The command names this interpreter, because Debian rejects a bare `pip install`. It names no extra of ours, because
     the name `splitbrain` is not ours on PyPI.
     """
     package = shlex.quote(package)

@@ -82,7 +82,7 @@ def _absolute_name(file: Path) -> str:
     return str(target if target.suffix == ".py" else file.absolute())
 
 
-def find_refusal(system: str) -> str:
+def find_rejection(system: str) -> str:
     """Say why a plan's `system` must not be loaded; "" if it may be."""
     if not is_file(system) or system in _allowed_for_process() or system in _allowed_for_user():
         return ""
@@ -100,9 +100,9 @@ def load(system: str) -> Any:
     """
     if not Path(system).is_absolute():
         system = _absolute_name(Path(system))
-    refusal = find_refusal(system)
-    if refusal:
-        raise PlanError(refusal)
+    rejection = find_rejection(system)
+    if rejection:
+        raise PlanError(rejection)
     if system not in _loaded:
         _loaded[system] = _load_file(Path(system))
     if system in _newly_allowed:

@@ -34,7 +34,7 @@ SLOWDOWN_MIN_NS: Final = 10_000_000
 """Clients felt a fault if that percentile of their latencies grew by the factor, and by this much more."""
 DEVIATIONS_MIN: Final = 4
 """They also felt it if their errors exceed the usual number by this many standard deviations."""
-ORDINARY_REFUSALS: Final = (MISMATCH, "empty")
+ORDINARY_REJECTIONS: Final = (MISMATCH, "empty")
 UNFELT: Final = "it affected only bystanders, and clients saw no errors or delays"
 
 
@@ -84,12 +84,12 @@ def _was_felt(history: History, fault: FaultWindow, faults: Sequence[FaultWindow
 
 
 def _select_failures(history: History) -> npt.NDArray[np.bool_]:
-    """Select the operations that failed, except for `ORDINARY_REFUSALS`. The result has shape (operations,)."""
+    """Select the operations that failed, except for `ORDINARY_REJECTIONS`. The result has shape (operations,)."""
     operations = history.operations
     failed: npt.NDArray[np.bool_] = operations.status == FAIL
     for row in np.flatnonzero(failed).tolist():
         error = history.events[int(operations.completion[row])].error or ""
-        failed[row] = not error.startswith(ORDINARY_REFUSALS)
+        failed[row] = not error.startswith(ORDINARY_REJECTIONS)
     return failed
 
 

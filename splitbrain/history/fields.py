@@ -6,7 +6,7 @@
 A field gets a *role*: one of our fields, or a part of a record that holds a whole operation (see `foreign.records`).
 It has the role that `--names` gives it, or else the one that its name usually has. The other fields are ignored, and
 the report lists them. But a field that may say when an operation ran, on which key, or how it ended, could decide the
-verdict. Then the file is refused, with the advice of `foreign.advice`.
+verdict. Then the file is rejected, with the advice of `foreign.advice`.
 
 Limits: a time or a key is recognised by its name, or else by how its values run in the first SAMPLE records.
 """

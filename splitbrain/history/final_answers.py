@@ -1,7 +1,7 @@
 """Finds the nodes that should have answered the final reads, and did not.
 
-A refusal alone means nothing: many followers never serve reads, and a former leader is a follower. It counts only where
-the history shows that the node served reads side by side with others, before the first fault.
+A rejection alone means nothing: many followers never serve reads, and a former leader is a follower. It counts only
+where the history shows that the node served reads side by side with others, before the first fault.
 
     read at n1, n2, n1, n2, n1 → ok     kill n2, start n2     final reads at n2 → fail      n2 has not returned
     read at n1, n1, n1, n2, n2 → ok     kill n2, start n2     final reads at n2 → fail      n2 may be a follower now
@@ -16,14 +16,14 @@ from typing import Final, NamedTuple
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op, encode_canonical
 
 HARMLESS_READS: Final = ("read", "txn", "contains")
-"""The functions of final reads that change nothing, and that a serving node does not refuse."""
+"""The functions of final reads that change nothing, and that a serving node does not reject."""
 REPEATED_TURNS_MIN: Final = 3
 """How often the answers must come back to an earlier node. A change of leader can cause one or two such turns."""
 SERVED_SHARE_MIN: Final = 0.8
-"""The share of reads that must have succeeded. Where followers refuse them, about half or more fail."""
+"""The share of reads that must have succeeded. Where followers reject them, about half or more fail."""
 
 
-class Refusal(NamedTuple):
+class Rejection(NamedTuple):
     """A final read that did not succeed: its invocation, which names the node, and its error."""
 
     read: Op
@@ -35,18 +35,18 @@ class FinalAnswers(NamedTuple):
 
     Attributes:
         serving: The nodes that served at least one final read.
-        refusals: For each other node that was asked, the reads that it refused.
+        rejections: For each other node that was asked, the reads that it refused.
     """
 
     serving: set[str]
-    refusals: dict[str, list[Refusal]]
+    rejections: dict[str, list[Rejection]]
 
 
 def find_final_answers(events: Sequence[Op]) -> FinalAnswers:
     """Sort the nodes by their answers to the final reads. A redirected read counts for the node that was asked."""
     start = next((op.index for op in reversed(events) if op.f == FINAL_READS), len(events))
     serving = set()
-    refusals: dict[str, list[Refusal]] = {}
+    rejections: dict[str, list[Rejection]] = {}
     invocations: dict[int | str, Op] = {}
     for op in events[start:]:
         if op.type == "invoke":
@@ -61,26 +61,26 @@ def find_final_answers(events: Sequence[Op]) -> FinalAnswers:
         if op.type == "ok":
             serving.add(node)
         else:
-            refusals.setdefault(node, []).append(Refusal(read, op.error or ""))
-    refusing_nodes = sorted(refusals.keys() - serving)
-    return FinalAnswers(serving=serving, refusals={node: refusals[node] for node in refusing_nodes})
+            rejections.setdefault(node, []).append(Rejection(read, op.error or ""))
+    rejecting_nodes = sorted(rejections.keys() - serving)
+    return FinalAnswers(serving=serving, rejections={node: rejections[node] for node in rejecting_nodes})
 
 
 def find_lapsed(events: Sequence[Op], answers: FinalAnswers) -> list[str]:
     """Find the nodes that served reads beside others before the first fault, but none of the final reads."""
-    if not answers.refusals:
+    if not answers.rejections:
         return []
-    functions = {refusal.read.f for refusals in answers.refusals.values() for refusal in refusals}
+    functions = {rejection.read.f for rejections in answers.rejections.values() for rejection in rejections}
     completions = [op for op in _before_faults(events) if op.type != "invoke" and op.process != NEMESIS]
     successes = [op for op in completions if op.type == "ok" and op.node]
     if not served_side_by_side(successes):
         return []
-    # Followers may pass writes on, and yet refuse reads.
+    # Followers may pass writes on, and yet reject reads.
     reads = [op for op in completions if op.f in functions]
     readers = [op.node for op in successes if op.f in functions]
     if len(set(readers)) < 2 or len(readers) < SERVED_SHARE_MIN * len(reads):
         return []
-    return [node for node in answers.refusals if node in readers]
+    return [node for node in answers.rejections if node in readers]
 
 
 def find_unproven(events: Sequence[Op], answers: FinalAnswers) -> list[str]:
@@ -88,13 +88,13 @@ def find_unproven(events: Sequence[Op], answers: FinalAnswers) -> list[str]:
 
     Such a node is no follower of a leader that alone serves. But if it was never asked, it may be a witness.
     """
-    if not answers.refusals:
+    if not answers.rejections:
         return []
     final = takewhile(lambda op: op.f != FINAL_READS, reversed(events))
     if not served_side_by_side([op for op in final if op.type == "ok" and op.node and op.f in HARMLESS_READS]):
         return []
     earlier = [op for op in _before_faults(events) if op.type in ("fail", "info") and op.f in HARMLESS_READS]
-    return [node for node in answers.refusals if all(op.node != node for op in earlier)]
+    return [node for node in answers.rejections if all(op.node != node for op in earlier)]
 
 
 def served_side_by_side(successes: Sequence[Op]) -> bool:

@@ -4,7 +4,7 @@ The reader applies these steps before `splitbrain.history.validate.EventCheck` v
 
 1. Order: sort by `index` if every event has one, else by `time` if every event has one, else keep the file's order.
    At equal times, a process follows itself, and operations of different processes overlap. Indexes that contradict
-   the times, or that count for each client, are refused.
+   the times, or that count for each client, are rejected.
 2. Names: give transactions the `f` that Elle's own files leave out.
 3. Keys: split Jepsen's `[key, value]` pairs. A read that is invoked with `[key, null]` shows that a file uses them.
 4. Invocations: if the file has only completions, start each operation when its process finished the previous one.
@@ -111,7 +111,7 @@ class TimeCheck:
         return self._setback > min(span * _JITTER_SHARE, _JITTER_NS_MAX)
 
 
-def _refuse_doubtful_indexes(
+def _reject_doubtful_indexes(
     events: Sequence[WrittenEvent], index: NDArray[np.int64], time: NDArray[np.int64], header: Header
 ) -> None:
     """Raise `ArrangementError` if the indexes, which all events have, may not be the order of the history."""
@@ -157,7 +157,7 @@ def sort_events(events: Sequence[WrittenEvent], header: Header) -> tuple[list[Wr
     time = np.array([ABSENT if event.time is None else event.time for event in events], np.int64)
     is_invoke = np.array([event.type == "invoke" for event in events], np.bool_)
     if len(events) and (index >= 0).all():
-        _refuse_doubtful_indexes(numbered, index, time, header)
+        _reject_doubtful_indexes(numbered, index, time, header)
     if is_in_order(index, time, is_invoke):
         return numbered, False
 

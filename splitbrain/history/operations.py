@@ -126,7 +126,7 @@ class Operations:
 def pair(events: Sequence[Op]) -> Operations:
     """Pair invocations with completions by process; fault events are left out.
 
-    A completion without an invocation is ignored here: the reader refuses such files.
+    A completion without an invocation is ignored here: the reader rejects such files.
     """
     calls, ends = _pair_events(events)
     names = Interner()

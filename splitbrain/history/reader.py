@@ -511,7 +511,7 @@ def _find_lines(text: str, offsets: Iterable[int]) -> list[int]:
 
 
 def _read_text(path: Path, raw: bytes) -> _ParsedFile:
-    """Parse Jepsen's history.txt or jepsen.log. Any other text is refused here."""
+    """Parse Jepsen's history.txt or jepsen.log. Any other text is rejected here."""
     from splitbrain.history.foreign import TextError, is_log, is_table, read_text
 
     text = raw.decode("utf-8", errors="replace")

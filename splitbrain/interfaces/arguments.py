@@ -34,7 +34,7 @@ RENAMED_FLAGS: Final = {
     "--everything": "--all",
     "--faults": "--nemesis",
     "--level": "--check",
-    "--pro@mises": "--check",
+    "--promises": "--check",
     "--round-time": "--run-time",
     "--rounds": "--runs",
 }

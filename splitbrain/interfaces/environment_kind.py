@@ -38,7 +38,7 @@ class Environment:
         options: Its command-line options. `cluster` receives their values together with the system's.
         tell: Receives progress reports while a cluster is prepared; building images takes minutes.
         needs: Which of `faults` the plan uses. What costs time or changes the servers is set up only if it is needed.
-        system: What the plan tests, for refusals that depend on it; None without a plan.
+        system: What the plan tests, for rejections that depend on it; None without a plan.
         ledger: The run's undo log, for changes to the user's system; None outside a run.
     """
 

@@ -190,18 +190,18 @@ class Address:
     members: Members = field(default_factory=lambda: Members(()), repr=False)
 
     async def run(self, *command: str, timeout_s: float = 10.0) -> str:
-        raise self._refusal(f"run {command[0]} on a node")
+        raise self._rejection(f"run {command[0]} on a node")
 
     async def restart(self, *, wipe: bool = False) -> None:
-        raise self._refusal("restart a node for a product")
+        raise self._rejection("restart a node for a product")
 
     async def kill(self) -> None:
-        raise self._refusal("kill a node for a product")
+        raise self._rejection("kill a node for a product")
 
     async def start(self) -> None:
-        raise self._refusal("start a node for a product")
+        raise self._rejection("start a node for a product")
 
-    def _refusal(self, action: str) -> InfrastructureError:
+    def _rejection(self, action: str) -> InfrastructureError:
         return InfrastructureError(f"{self.name}: this environment cannot {action}; use --on docker.")
 
 

@@ -30,7 +30,7 @@ class Upgrades:
         jumps: By series, one beyond `reach` to which it may be upgraded all the same: {"8.0": "8.4"}.
         lacks: The step that a further upgrade needs and that splitbrain does not take, such as "pg_upgrade".
         version_command: Prints the version of the programs in an image. Without it, the version of `--upgrade-image`
-            is known only once a server answers, so an old one that refuses newer files looks like a crash.
+            is known only once a server answers, so an old one that rejects newer files looks like a crash.
     """
 
     reach: Literal["same-minor", "next-minor", "same-major", "any"] = "any"

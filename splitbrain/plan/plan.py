@@ -34,9 +34,9 @@ FAULT_ALIASES: Final = {"clock": "clock-skew"}
 RENAMED_FIELDS: Final = {
     "check_budget_s": "check_timeout_s",
     "checkers": "check",
-    "epi@sodes": "scenarios",
-    "o@wn_faults": "custom_faults",
-    "pro@mises": "check",
+    "episodes": "scenarios",
+    "own_faults": "custom_faults",
+    "promises": "check",
 }
 """Former fields, for "Did you mean". They are not aliases."""
 UPGRADE_OPTIONS: Final = ("upgrade_to", "upgrade_server", "upgrade_image")
@@ -316,7 +316,7 @@ def read_fields(path: Path) -> dict[str, Any]:
     try:
         decode = msgspec.toml.decode if path.suffix == ".toml" else msgspec.json.decode
         fields = decode(raw, type=dict[str, Any])
-        _refuse_lists_in_options(fields, path)
+        _reject_lists_in_options(fields, path)
         msgspec.convert(fields, Plan)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         raise PlanError(f"{path}: {_describe_error(str(error))}") from error
@@ -328,7 +328,7 @@ def read_fields(path: Path) -> dict[str, Any]:
     return fields
 
 
-def _refuse_lists_in_options(fields: Fields, path: Path) -> None:
+def _reject_lists_in_options(fields: Fields, path: Path) -> None:
     """Name an option that is no single value. Usually it is a field that was added at the end of the file."""
     options = fields.get("options")
     if not isinstance(options, dict):

@@ -75,7 +75,7 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
             "disturbs clients": messages between clients and servers are lost or late.
         damage: When a server that it hit may exit. "none": never. "while active": if it ran during the fault. "while
             recovering": also if it was started just after the fault. "until restarted": if it ran during the fault,
-            at any time until its next start; it may also refuse to serve. "permanent": at any later time, and for good.
+            at any time until its next start; it may also reject to serve. "permanent": at any later time, and for good.
         voids_guarantees: Whether no system guarantees anything once it has struck. What goes wrong from then on, on any
             node, is reported as not guaranteed.
         loses_unsynced: Whether its nodes lose power, and with it all data that they have not synced.
@@ -187,7 +187,7 @@ def read_facts(directory: Path) -> dict[str, FaultFacts]:
 
 
 def require_facts(directory: Path, kinds: Iterable[str]) -> None:
-    """Refuse to check a run without the facts of its faults. What they excuse would count as a violation.
+    """Reject to check a run without the facts of its faults. What they excuse would count as a violation.
 
     Raises:
         UsageError: Neither the run directory nor the registry has the facts of one of these kinds.

@@ -101,7 +101,7 @@ class MongodbByUrl(UrlClients, Mongodb):
         return sb.Status(leads=hello["isWritablePrimary"])
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> MongodbStore:
-        if self._is_standalone:  # it refuses the stronger read concerns, and has no need of them
+        if self._is_standalone:  # it rejects the stronger read concerns, and has no need of them
             options = {**options, "read_concern": "local", "causal_sessions": "off"}
         store = super().connect(node, options, deadline_s)
         store.database = self.url.path or DATABASE

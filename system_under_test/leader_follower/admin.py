@@ -5,8 +5,8 @@
     python3 -m splitbrain.system_under_test.leader_follower.admin 127.0.0.1:7000 add-node n4
     python3 -m splitbrain.system_under_test.leader_follower.admin 127.0.0.1:7000 remove-node n3
 
-Only the leader accepts the last three; any other node names the leader. The exit status is 0 on success, 1 on refusal,
-and 2 if the outcome is unknown.
+Only the leader accepts the last three; any other node names the leader. The exit status is 0 on success, 1 on
+rejection, and 2 if the outcome is unknown.
 """
 
 from __future__ import annotations

@@ -325,7 +325,7 @@ _ALL_BUGS = (
         setting="one key, no faults",
     ),
     Bug(
-        name="doubt-told-as-refusal",
+        name="doubt-told-as-rejection",
         safeguard="A leader that steps down or times out reports a write as failed, although it is in the log.",
         made_by="Redis-Raft: writes reported as failed were seen later (Jepsen, Redis-Raft 1b3fbf6, 2020)",
         setting="leader deaf or mute",
@@ -422,7 +422,7 @@ BUGS: dict[str, Bug] = {bug.name: bug for bug in _ALL_BUGS}
 """Every planted bug by its name."""
 
 
-def refuse_unknown(names: Iterable[str]) -> None:
+def reject_unknown(names: Iterable[str]) -> None:
     """Raise ValueError for the first name that is not a planted bug."""
     for name in sorted(names):
         if name not in BUGS:

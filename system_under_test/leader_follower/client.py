@@ -12,7 +12,7 @@ By default, it never retries a request that may have arrived. It maps answers to
     connection lost after sending                info                              fail
     none for longer than a node may wait         info, at the harness' deadline    fail
 
-If a refusal names the leader, the client follows that hint, at most twice. This is safe because a refused request had
+If a rejection names the leader, the client follows that hint, at most twice. This is safe because a refused request had
 no effect. After two hints, or a hint from an outdated generation, it moves on to the next node. With fencing, every
 write carries the newest generation that the client has seen (`fencing.py`).
 
@@ -57,7 +57,7 @@ READ_SLACK_S = 0.5
 """How much longer than a node's longest wait a read may take."""
 RETRY_PAUSE_S = 0.05
 REDIRECT_ERRORS = ("not-leader", FENCED)
-"""Refusals after which the request may go to the leader instead."""
+"""Rejections after which the request may go to the leader instead."""
 RETURNS_VALUE = ("read", "increment", "txn", "dequeue", "acquire", "open")
 """Operations that complete with a value of the store, not with their argument."""
 
@@ -176,7 +176,7 @@ class StoreClient:
         return answer
 
     async def _retry(self, op: Op, request: dict[str, Any], first_attempt: Op, deadline: float) -> Op:
-        """Repeat a request while nodes refuse it. If they all do, return the outcome of the first attempt."""
+        """Repeat a request while nodes reject it. If they all do, return the outcome of the first attempt."""
         for_any_node = structs.replace(op, node=None)
         while asyncio.get_running_loop().time() < deadline:
             answer = await self._ask_with_redirects(for_any_node, request, deadline)

@@ -13,14 +13,14 @@ The options:
   trusts that guarantee for a shorter time, so that it still holds if every clock is wrong by `drift_ppm`.
 - `read`: in which mode the clients of the harness read; see `reads.py`. `max_lag_ms` is for the mode `bounded`.
 - `members`: the initial members, comma-separated; the other nodes wait to be added. Empty: all.
-- `fencing`: whether a node refuses replication messages of an older generation, and writes of clients that know of a
+- `fencing`: whether a node rejects replication messages of an older generation, and writes of clients that know of a
   newer one (`fencing.py`). Without it, followers accept a replaced leader's entries, which overwrite its successor's.
 - `fsync`: when the log is synced: before every acknowledgement (`always`), every `fsync_interval_ms` (`interval`), or
   whenever the operating system does it (`never`). Generation and vote are always synced, since elections need that.
-- `wait_ms`: how long a client's request may wait inside the node before it is refused.
+- `wait_ms`: how long a client's request may wait inside the node before it is rejected.
 - `snapshot_entries`: applied entries between snapshots; 0: no snapshots. `segment_bytes`: size of a log segment.
 - `autopilot_ms`: how long a member may be silent before the leader itself removes it; 0: no autopilot (`autopilot.py`).
-- `forward`: whether followers pass writes on to the leader instead of refusing them with its name (`forwarding.py`).
+- `forward`: whether followers pass writes on to the leader instead of rejecting them with its name (`forwarding.py`).
 - `exactly_once`: whether clients retry an indeterminate write. Nodes always deduplicate requests (`sessions.py`).
 - `bug`: comma-separated names of planted bugs (`bugs.py`).
 """
@@ -32,7 +32,7 @@ from dataclasses import dataclass, fields
 from functools import cached_property
 from typing import Any
 
-from .bugs import refuse_unknown
+from .bugs import reject_unknown
 
 CHOICES: dict[str, tuple[str, ...]] = {
     "replication": ("sync", "async", "quorum"),
@@ -75,7 +75,7 @@ class Configuration:
     bug: str = ""
 
     def __post_init__(self) -> None:
-        refuse_unknown(self.bugs)
+        reject_unknown(self.bugs)
         if self.name not in self.nodes or len(set(self.nodes)) != len(self.nodes):
             raise ValueError(f"node {self.name!r} must be one of the distinct nodes {', '.join(self.nodes)}")
         for option, choices in CHOICES.items():
@@ -153,7 +153,7 @@ class Configuration:
 
     @cached_property
     def fences(self) -> bool:
-        """Whether older generations are refused."""
+        """Whether older generations are rejected."""
         return self.fencing and not self.has_bug("no-fencing")
 
     @cached_property
@@ -207,7 +207,7 @@ class Configuration:
 
     @cached_property
     def lease_ns(self) -> int:
-        """How long a follower refuses to elect another leader after a heartbeat, on its own clock."""
+        """How long a follower rejects to elect another leader after a heartbeat, on its own clock."""
         return self.lease_ms * MILLISECOND_NS
 
     @cached_property

@@ -25,7 +25,7 @@ HARMLESS_MARKS = {"parametrize", "usefixtures", "filterwarnings", "hypothesis", 
 
 
 class Guard:
-    """Refuses processes and sockets while a fast test runs.
+    """Rejects processes and sockets while a fast test runs.
 
     It also remembers what it refused, because the code under test may catch the exception.
     """
@@ -40,11 +40,11 @@ class Guard:
         if event == "subprocess.Popen" and Path(arguments[0]).name == "git":
             raise FileNotFoundError(2, "No such file or directory", "git")
         if event in STARTS_A_PROCESS:
-            self.refuse(f"starts a process ({event} {arguments[:2]})")
+            self.reject(f"starts a process ({event} {arguments[:2]})")
         if event == "socket.bind":
-            self.refuse(f"binds a socket to {arguments[1]}")
+            self.reject(f"binds a socket to {arguments[1]}")
 
-    def refuse(self, what: str) -> None:
+    def reject(self, what: str) -> None:
         self.refused.append(what)
         raise PermissionError(f"a fast test {what}")
 
@@ -55,7 +55,7 @@ class Guard:
         try:
             with pytest.MonkeyPatch.context() as patch:
                 # A spawned process raises no audit event.
-                patch.setattr(multiprocessing.process.BaseProcess, "start", lambda _: self.refuse("starts a process"))
+                patch.setattr(multiprocessing.process.BaseProcess, "start", lambda _: self.reject("starts a process"))
                 return (yield)
         finally:
             self.is_active = False
@@ -86,7 +86,7 @@ def bare_host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
 @pytest.fixture(autouse=True)
 def needs_nothing(request: pytest.FixtureRequest) -> None:
-    """Refuse the marks that ask for real time, or for something that a machine may lack."""
+    """Reject the marks that ask for real time, or for something that a machine may lack."""
     for mark in request.node.iter_markers():
         if mark.name not in HARMLESS_MARKS:
             pytest.fail(f"This test has the mark {mark.name}; move it to tests/slow or tests/system.")

@@ -236,7 +236,7 @@ class CounterexampleOracle:
             return False
         if "gets no answer" in text:
             return outcome == "info"
-        if invocation["f"] == "read" and text.endswith(", but is refused."):
+        if invocation["f"] == "read" and text.endswith(", but is rejected."):
             return outcome == "fail"
         return self._has_true_values(text, invocation, completion)
 

@@ -122,7 +122,7 @@ class MemoryRemote:
             self.nodes.hiccups.remove(self.name)
             raise RemoteError(self.name, shlex.join(arguments), None, "the SSH connection was lost meanwhile")
         self.connected = True
-        await asyncio.sleep(0.001)  # an answer takes longer than a refusal
+        await asyncio.sleep(0.001)  # an answer takes longer than a rejection
         return self._interpret(list(arguments), stdin)
 
     async def check(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> str:

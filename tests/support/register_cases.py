@@ -21,15 +21,15 @@ def registers(history, model):
     return (columns.register(columns.rows(number)) for number in range(columns.places))
 
 
-def cases(refusals: Any) -> Iterator[Case]:
+def cases(rejections: Any) -> Iterator[Case]:
     """Registers, and whether brute force finds an order."""
-    header = Header(splitbrain=1, model="cas-register", fail_cas=refusals)
+    header = Header(splitbrain=1, model="cas-register", fail_cas=rejections)
     for seed in SEEDS:
         random = Random(seed)
-        parts = [random_events(random, random_shape(random, True, refusals), None) for _ in range(KEYS)]
+        parts = [random_events(random, random_shape(random, True, rejections), None) for _ in range(KEYS)]
         history = History(header, interleaved(random, parts))
         for register in registers(history, "cas-register"):
-            yield register, linearizable(parts[register.key], None, refusals)
+            yield register, linearizable(parts[register.key], None, rejections)
 
 
 def run_to_end(turns: Generator[None, None, Any]) -> Any:

@@ -25,7 +25,7 @@ from splitbrain.verdicts.result import Result
 WEAK_STORE = {"nodes": 3, "seed": 2, "rate": 40.0, "time_limit_s": 3.0, "options": {"replication": "async"}}
 """A short run in which a failover may lose writes, so that some faults lead to a counterexample."""
 DAMAGED_STORE = {"nemesis": ["corrupt"], "target": "all", "seed": 1, "rate": 40.0, "time_limit_s": 6.0}
-"""A run in which a correct server refuses its damaged file, and exits."""
+"""A run in which a correct server rejects its damaged file, and exits."""
 
 
 def register_again(name: str, second_name: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -18,7 +18,7 @@ NO_INPUT = "</dev/null"
 
 
 class CommandTransport(paramiko.Transport):
-    """Starts a command only after confirming it. If its channel closed first, the client would see a refusal."""
+    """Starts a command only after confirming it. If its channel closed first, the client would see a rejection."""
 
     def __init__(self, sock: socket.socket) -> None:
         super().__init__(sock)
@@ -46,8 +46,8 @@ class RequestHandler(paramiko.ServerInterface):
         return "publickey"
 
     def check_channel_request(self, kind: str, chanid: int) -> int:
-        if self.server.refuse_channels > 0:
-            self.server.refuse_channels -= 1
+        if self.server.reject_channels > 0:
+            self.server.reject_channels -= 1
             return paramiko.OPEN_FAILED_RESOURCE_SHORTAGE
         return paramiko.OPEN_SUCCEEDED
 
@@ -72,8 +72,8 @@ class Server:
         self.authorized_key: paramiko.PKey = paramiko.ECDSAKey.generate()
         self.received: list[list[str]] = []
         self.transports: list[CommandTransport] = []
-        self.refuse_connections = 0
-        self.refuse_channels = 0
+        self.reject_connections = 0
+        self.reject_channels = 0
         self.closing = threading.Event()
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address: tuple[str, int] = self._listener.getsockname()
@@ -126,8 +126,8 @@ class Server:
                 sock, _ = self._listener.accept()
             except OSError:
                 return
-            if self.refuse_connections > 0:
-                self.refuse_connections -= 1
+            if self.reject_connections > 0:
+                self.reject_connections -= 1
                 sock.close()
                 continue
             transport = CommandTransport(sock)

@@ -147,7 +147,7 @@ class RoundFacts:
         signs: What else it made the system do (`novelty.py`).
         limits: What its run did not test and need not test: a sentence for each `Gap.rule`.
         has_served: Whether any operation succeeded.
-        refuses_size: Whether the system served nobody with a number of nodes that the hunt had chosen.
+        rejects_size: Whether the system served nobody with a number of nodes that the hunt had chosen.
         operations, faults: How many operations clients sent, and how many faults took effect.
         profile, file_operations: What it measured of the system.
         supported: The `f` values that the clients understand; None if they have not said.
@@ -167,7 +167,7 @@ class RoundFacts:
     signs: frozenset[str] = frozenset()
     limits: Mapping[str, str] = field(default_factory=dict)
     has_served: bool = False
-    refuses_size: bool = False
+    rejects_size: bool = False
     operations: int = 0
     faults: int = 0
     profile: Profile = field(default_factory=Profile)
@@ -222,7 +222,7 @@ class Round(Case[RoundFacts]):
 
         if self.draw.has_other_size and not finished.result.counts.ok and not finished.result.interrupted:
             reason = f"The system may not support --nodes {self.plan.nodes}. {finished.result.reason}"
-            facts = RoundFacts(refuses_size=True)
+            facts = RoundFacts(rejects_size=True)
             return context.conclude(context.reject(finished, reason), facts, is_worth_keeping=True)
 
         may_confirm = self._needs_confirmation(finished)

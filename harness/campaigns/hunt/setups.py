@@ -1,7 +1,7 @@
 """Draws what a round of a hunt tests: its workload with its options, its number of nodes, and what is guaranteed.
 
 Together these decide the checkers and the faults that are possible, so each such *setup* is resolved like a plan of a
-user. A combination that the system refuses is replaced by a plainer one.
+user. A combination that the system rejects is replaced by a plainer one.
 """
 
 from __future__ import annotations
@@ -119,7 +119,7 @@ class SetupDraws:
         self._dropped_sizes: set[Column] = set()
 
     def _resolve(self, setup: Setup) -> Test | None:
-        """Return the test of a setup; None if it is refused, or cannot give a finding."""
+        """Return the test of a setup; None if it is rejected, or cannot give a finding."""
         plan = self._test.plan
         try:
             workload = registry.load("workloads", setup.workload)

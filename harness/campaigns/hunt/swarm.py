@@ -329,7 +329,7 @@ class Swarm:
         self._states.learn(facts.states)
         if facts.was_false_alarm:
             self._may_stop_early = False
-        if facts.refuses_size:
+        if facts.rejects_size:
             self._refused_sizes.add(plan.nodes)
             self._setups.drop_size(plan.nodes)
             return

@@ -98,7 +98,7 @@ class WrittenConfiguration:
         """Complete its plan.
 
         Raises:
-            PlanError, UsageError: The plan is refused, or `finds` names no kind of anomaly.
+            PlanError, UsageError: The plan is rejected, or `finds` names no kind of anomaly.
         """
         test = resolve(self.fields)
         for name in self.finds:

@@ -80,7 +80,7 @@ class ComposeEnvironment(Environment):
         enter_namespace_with_loopback()
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
-        """Refuse services that do not run, that belong to several projects, or that another run is testing."""
+        """Reject services that do not run, that belong to several projects, or that another run is testing."""
         with connect() as client:
             entries = find_containers(client, options)
             paused = find_containers(client, options, status="paused")

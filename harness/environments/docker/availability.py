@@ -2,7 +2,7 @@
 
     find_lacking_faults({"disk": "image"})[POWER_OFF]   "each node needs its own disk; use --disk loop"
 
-Each reason has the form "problem; remedy". `splitbrain run` uses it to refuse a plan, and `splitbrain doctor` prints
+Each reason has the form "problem; remedy". `splitbrain run` uses it to reject a plan, and `splitbrain doctor` prints
 it. The checks look at the current user, the available devices, and the engine's processor and kernel.
 """
 
@@ -73,7 +73,7 @@ def find_lacking_faults(options: Mapping[str, Any], system: System | None = None
 
 
 def find_architecture() -> str:
-    """The processor of the engine's machine. Without an engine nothing runs, so no fault is refused because of it."""
+    """The processor of the engine's machine. Without an engine nothing runs, so no fault is rejected because of it."""
     machine = find_machine()
     return X86_64 if machine is None else machine.architecture
 

@@ -1,6 +1,6 @@
 """Gives the containers of a node another boot id after a power failure, in the way of `server.set_boot_id`.
 
-The engine refuses to mount anything over /proc. So the container's command waits until this machine has done that from
+The engine rejects to mount anything over /proc. So the container's command waits until this machine has done that from
 outside. It needs root on the engine's machine, as a power failure does anyway.
 """
 

@@ -94,7 +94,7 @@ class ProductContainerSpec:
 
 
 def make_network(client: DockerClient, run_id: str) -> str:
-    """Create the run's network and return its name; raises InfrastructureError if the engine refuses."""
+    """Create the run's network and return its name; raises InfrastructureError if the engine rejects."""
     name = f"splitbrain-{run_id}"
     try:
         client.api.create_network(name, driver="bridge", internal=True, labels=run_labels(run_id), check_duplicate=True)

@@ -15,7 +15,7 @@ PERIOD_US_MAX: Final = 1_000_000
 NO_QUOTA: Final = -1
 MEBIBYTE: Final = 1 << 20
 MEMORY_MIB_MIN: Final = 6.0
-"""The engine refuses a lower limit, so a container counts as using at least this much."""
+"""The engine rejects a lower limit, so a container counts as using at least this much."""
 NO_LIMIT_BYTES: Final = 1 << 62
 """The engine cannot remove a memory limit, but it accepts one that is larger than any memory."""
 
@@ -30,7 +30,7 @@ class DockerProcesses(NodeProcesses):
 
     async def limit_cpu(self, node: str, share: float) -> None:
         programs = self._list_programs(node)
-        # The kernel refuses a quota below 1 ms. So a smaller share gets a longer period, and not a smaller quota.
+        # The kernel rejects a quota below 1 ms. So a smaller share gets a longer period, and not a smaller quota.
         period_us = min(PERIOD_US * len(programs), PERIOD_US_MAX)
         quota_us = NO_QUOTA
         if share:

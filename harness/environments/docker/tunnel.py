@@ -5,7 +5,7 @@
 
 The other end is `relay.py`, which runs in the container as an exec. All connections share its stdin and stdout.
 
-A port listens here only while it does in the container. So a dead server refuses connections, and its client records
+A port listens here only while it does in the container. So a dead server rejects connections, and its client records
 `fail`, as with a route. This end learns of a closed port after `relay.POLL_S` plus the engine's latency. A client
 that connects meanwhile is accepted and then reset, as if it had come just before the server died.
 

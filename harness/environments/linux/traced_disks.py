@@ -2,7 +2,7 @@
 
 `strace` fails, skips or holds the calls (`node_image/sync_faults.py`), and the evidence is a call of the server
 itself. A process can have only one tracer. So where the tracer of crash points runs, that one holds the calls, and the
-other faults are refused.
+other faults are rejected.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
     async with LocalEnvironment().cluster(system, ("n1", "n2", "n3"), options, run_id) as cluster:
         await cluster.processes.kill("n2")
 
-Without namespaces, all nodes listen on different ports of 127.0.0.1, and plans with network faults are refused.
+Without namespaces, all nodes listen on different ports of 127.0.0.1, and plans with network faults are rejected.
 """
 
 from __future__ import annotations

@@ -46,7 +46,7 @@ class Machine:
         init: The first process. It adopts every process whose keeper was killed.
 
     Raises:
-        InfrastructureError: The kernel refuses the namespace.
+        InfrastructureError: The kernel rejects the namespace.
     """
 
     def __init__(self) -> None:

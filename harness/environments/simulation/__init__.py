@@ -11,7 +11,7 @@
 - `network`: handshakes, ports and probes on those links
 - `server`, `transport`, `pipe`, `datagram`: TCP listeners, connections, and UDP sockets
 - `disk`, `file`, `disk_failures`: a disk that loses unsynced data, and its other failures
-- `guard`, `refusals`: keep real time, randomness and files away from simulated servers
+- `guard`, `rejections`: keep real time, randomness and files away from simulated servers
 - `spinning`: ends a run whose server never awaits
 - `trace`, `compare`: a digest of all events, and the first difference between runs
 """

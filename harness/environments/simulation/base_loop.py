@@ -10,7 +10,7 @@ hash by sequence number (`handles.py`) and network delays come from the seed, so
 
 Garbage collection runs after a fixed number of callbacks, because finalizers may schedule callbacks.
 
-Limits: one thread. Calls that would reach the real world are refused (`refusals.py`). More than SPIN_CALLBACKS
+Limits: one thread. Calls that would reach the real world are rejected (`rejections.py`). More than SPIN_CALLBACKS
 callbacks in one instant are an error, because a busy loop would stop the clock forever. So is a server that never
 awaits (`spinning.py`).
 """
@@ -43,7 +43,7 @@ from splitbrain.harness.environments.simulation.handles import (
     numbered_gathers,
 )
 from splitbrain.harness.environments.simulation.process import CONTROL, CURRENT, Killed, Process
-from splitbrain.harness.environments.simulation.refusals import DeadlockError, RefusingLoop, SimulationError, refuse
+from splitbrain.harness.environments.simulation.rejections import DeadlockError, RejectingLoop, SimulationError, reject
 from splitbrain.harness.environments.simulation.scheduling import make_ready_queue
 from splitbrain.harness.environments.simulation.spinning import interrupt_spins
 from splitbrain.harness.environments.simulation.timers import Timers
@@ -70,7 +70,7 @@ _Ts = TypeVarTuple("_Ts")
 logger = logging.getLogger("asyncio")
 
 
-class BaseLoop(RefusingLoop):
+class BaseLoop(RejectingLoop):
     """Implements `asyncio.AbstractEventLoop` deterministically, apart from its sockets.
 
     Attributes:
@@ -142,9 +142,9 @@ class BaseLoop(RefusingLoop):
     def call_soon_threadsafe(
         self, callback: Callable[[*_Ts], object], *args: *_Ts, context: Context | None = None
     ) -> asyncio.Handle:
-        """For signal handlers, which run on the loop's own thread; other threads are refused."""
+        """For signal handlers, which run on the loop's own thread; other threads are rejected."""
         if self._thread is not None and self._thread != threading.get_ident():
-            refuse("loop.call_soon_threadsafe from another thread", "no seed decides when it comes")
+            reject("loop.call_soon_threadsafe from another thread", "no seed decides when it comes")
         return self.call_soon(callback, *args, context=context)
 
     def call_later(
@@ -355,8 +355,8 @@ class BaseLoop(RefusingLoop):
         main.add_done_callback(self._stop_after)
         try:
             self.run_forever()
-            if self.refusal is not None:
-                raise self.refusal
+            if self.rejection is not None:
+                raise self.rejection
         except SimulationError:
             self._unwind(main)
             raise
@@ -414,7 +414,7 @@ class BaseLoop(RefusingLoop):
     def set_task_factory(self, factory: Any) -> None:
         """Refused, because other task classes hash by address."""
         if factory is not None:
-            refuse("loop.set_task_factory", "tasks must be numbered")
+            reject("loop.set_task_factory", "tasks must be numbered")
 
     def get_task_factory(self) -> None:
         return
@@ -422,7 +422,7 @@ class BaseLoop(RefusingLoop):
     def run_in_executor(self, executor: Any, func: Callable[[*_Ts], _T], *args: *_Ts) -> asyncio.Future[_T]:
         """Runs the function inline, because the simulation has no threads."""
         if executor is not None and not isinstance(executor, concurrent.futures.ThreadPoolExecutor):
-            refuse("loop.run_in_executor with an executor of another kind")
+            reject("loop.run_in_executor with an executor of another kind")
         future = self.create_future()
         try:
             future.set_result(func(*args))

@@ -1,6 +1,6 @@
 """The fault interfaces of a simulated cluster. `splitbrain/interfaces/protocols.py` documents their methods.
 
-Limits: the simulation does not track memory, so `limit_memory` is refused. Servers receive no signals, so `stop` kills
+Limits: the simulation does not track memory, so `limit_memory` is rejected. Servers receive no signals, so `stop` kills
 the server between two callbacks.
 """
 

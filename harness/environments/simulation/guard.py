@@ -5,8 +5,8 @@ A server should get its clock, disk and randomness from its `Machine`. Calls suc
 their caller. In a simulated process:
 
 - clocks return the host's simulated time, and the functions of `random` draw from the seed;
-- `os.urandom`, `secrets` and `uuid` are refused, or draw from the seed if the world has `entropy="seeded"`;
-- threads, subprocesses, sockets, blocking sleeps and writing to files are refused.
+- `os.urandom`, `secrets` and `uuid` are rejected, or draw from the seed if the world has `entropy="seeded"`;
+- threads, subprocesses, sockets, blocking sleeps and writing to files are rejected.
 
 A refused call ends the run and reports the calling line. The harness, the clients and other threads get the real
 functions.
@@ -32,7 +32,7 @@ from contextlib import contextmanager
 from typing import Any, Final, Literal
 
 from splitbrain.harness.environments.simulation.process import CURRENT, Process
-from splitbrain.harness.environments.simulation.refusals import refuse
+from splitbrain.harness.environments.simulation.rejections import reject
 
 WRITE_MODE_LETTERS: Final = frozenset("wax+")
 FILE_CALLS: Final = (
@@ -77,15 +77,15 @@ def _all_patches(entropy: str) -> Iterator[tuple[Any, str, Replacement]]:
     yield builtins, "open", _open_read_only
     yield io, "open", _open_read_only
     for name in FILE_CALLS:
-        yield os, name, _make_refusal(f"os.{name}", _DISK_ADVICE)
+        yield os, name, _make_rejection(f"os.{name}", _DISK_ADVICE)
     for name in PROCESS_CALLS:
         if hasattr(os, name):
-            yield os, name, _make_refusal(f"os.{name}", "there are no other processes")
-    yield subprocess.Popen, "__init__", _make_refusal("subprocess.Popen", "there are no other processes")
+            yield os, name, _make_rejection(f"os.{name}", "there are no other processes")
+    yield subprocess.Popen, "__init__", _make_rejection("subprocess.Popen", "there are no other processes")
     use_streams = "use asyncio.open_connection and asyncio.start_server"
-    yield socket.socket, "__init__", _make_refusal("socket.socket", use_streams)
-    yield threading.Thread, "start", _make_refusal("threading.Thread.start", "use tasks")
-    yield _thread, "start_new_thread", _make_refusal("_thread.start_new_thread", "use tasks")
+    yield socket.socket, "__init__", _make_rejection("socket.socket", use_streams)
+    yield threading.Thread, "start", _make_rejection("threading.Thread.start", "use tasks")
+    yield _thread, "start_new_thread", _make_rejection("_thread.start_new_thread", "use tasks")
 
 
 def _clock_patches() -> Iterator[tuple[Any, str, Replacement]]:
@@ -94,7 +94,7 @@ def _clock_patches() -> Iterator[tuple[Any, str, Replacement]]:
         yield time, f"{clock}_ns", lambda _real, process: process.monotonic.now_ns()
     yield time, "time", lambda _real, process: process.wall_ns() / 1e9
     yield time, "time_ns", lambda _real, process: process.wall_ns()
-    yield time, "sleep", _make_refusal("time.sleep", "await asyncio.sleep")
+    yield time, "sleep", _make_rejection("time.sleep", "await asyncio.sleep")
 
 
 def _random_patches(entropy: str) -> Iterator[tuple[Any, str, Replacement]]:
@@ -103,9 +103,9 @@ def _random_patches(entropy: str) -> Iterator[tuple[Any, str, Replacement]]:
         yield os, "urandom", _draw_bytes
         yield random, "_urandom", _draw_bytes
     else:
-        yield os, "urandom", _make_refusal("os.urandom", instead)
-        yield random, "_urandom", _make_refusal("random.SystemRandom", instead)
-    yield uuid, "uuid1", _make_refusal("uuid.uuid1", "it is made of the real machine's address and clock")
+        yield os, "urandom", _make_rejection("os.urandom", instead)
+        yield random, "_urandom", _make_rejection("random.SystemRandom", instead)
+    yield uuid, "uuid1", _make_rejection("uuid.uuid1", "it is made of the real machine's address and clock")
     yield random.Random, "seed", _seed_generator
 
     # Functions such as random.choice are bound methods of one hidden generator.
@@ -116,8 +116,8 @@ def _random_patches(entropy: str) -> Iterator[tuple[Any, str, Replacement]]:
             yield random, name, _make_draw(name)
 
 
-def _make_refusal(call: str, instead: str) -> Replacement:
-    return lambda *_arguments, **_keywords: refuse(call, instead)
+def _make_rejection(call: str, instead: str) -> Replacement:
+    return lambda *_arguments, **_keywords: reject(call, instead)
 
 
 def _make_draw(name: str) -> Replacement:
@@ -142,5 +142,5 @@ def _open_read_only(real: Any, _process: Process, file: Any, mode: str = "r", *a
     """Reading is allowed: a program may come with files of its own."""
     if WRITE_MODE_LETTERS & set(mode):
         name = file if isinstance(file, int) else os.fspath(file)
-        refuse(f"open({name!r}, {mode!r})", _DISK_ADVICE)
+        reject(f"open({name!r}, {mode!r})", _DISK_ADVICE)
     return real(file, mode, *arguments, **keywords)

@@ -8,7 +8,7 @@ from typing import Any, Final
 from splitbrain.harness.environments.simulation.base_loop import BaseLoop
 from splitbrain.harness.environments.simulation.network import Network
 from splitbrain.harness.environments.simulation.process import Process
-from splitbrain.harness.environments.simulation.refusals import refuse
+from splitbrain.harness.environments.simulation.rejections import reject
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.interfaces.recording import Recording
 from splitbrain.randomness.streams import Streams
@@ -54,19 +54,19 @@ class SimLoop(BaseLoop):
     async def create_connection(
         self, protocol_factory: Callable[[], Any], host: Any = None, port: Any = None, **options: Any
     ) -> Any:
-        _refuse_options("create_connection", options)
+        _reject_options("create_connection", options)
         return await self.network.connect(protocol_factory, str(host or ""), int(port))
 
     async def create_server(
         self, protocol_factory: Callable[[], Any], host: Any = None, port: Any = None, **options: Any
     ) -> Any:
-        _refuse_options("create_server", options, IGNORED_SERVER_OPTIONS)
+        _reject_options("create_server", options, IGNORED_SERVER_OPTIONS)
         return self.network.listen(protocol_factory, str(host or ""), int(port or 0))
 
     async def create_datagram_endpoint(
         self, protocol_factory: Callable[[], Any], local_addr: Any = None, remote_addr: Any = None, **options: Any
     ) -> Any:
-        _refuse_options("create_datagram_endpoint", options, IGNORED_DATAGRAM_OPTIONS)
+        _reject_options("create_datagram_endpoint", options, IGNORED_DATAGRAM_OPTIONS)
         return self.network.bind(protocol_factory, local_addr, remote_addr)
 
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> list[Any]:
@@ -76,8 +76,8 @@ class SimLoop(BaseLoop):
         return str(sockaddr[0]), str(sockaddr[1])
 
 
-def _refuse_options(call: str, options: dict[str, Any], ignored: Container[str] = ()) -> None:
-    """Refuse every option that is set, except the `ignored` ones, which make no difference in a simulation."""
+def _reject_options(call: str, options: dict[str, Any], ignored: Container[str] = ()) -> None:
+    """Reject every option that is set, except the `ignored` ones, which make no difference in a simulation."""
     unsupported = [name for name, value in options.items() if name not in ignored and value not in (None, 0, False)]
     if unsupported:
-        refuse(f"loop.{call} with {', '.join(sorted(unsupported))}", "simulated links are plain")
+        reject(f"loop.{call} with {', '.join(sorted(unsupported))}", "simulated links are plain")

@@ -1,7 +1,7 @@
 """The simulated network: connections, datagrams and probes, on the hosts and links of `topology.py`.
 
 Handshakes work as in TCP: an unanswered SYN is retransmitted after 1, 2, 4, ... seconds, a host without a listener
-refuses the connection, and a host without power stays silent.
+rejects the connection, and a host without power stays silent.
 
 Limits: one protocol family.
 """

@@ -174,7 +174,7 @@ class Pipe:
             self._forward.dropped += 1
         if passage == "reset":
             self._note("drop", segment)
-            self.refuse(segment, self._loop.virtual_ns)
+            self.reject(segment, self._loop.virtual_ns)
         elif passage == "open" and not self._held and not self._stalled:
             self._launch(segment)
             # The segment arrives, but its acknowledgement may not.
@@ -203,7 +203,7 @@ class Pipe:
         self._arrival_ns = arrival_ns
         receiver = self._receiver
         if receiver.gone:
-            self.refuse(segment, arrival_ns)
+            self.reject(segment, arrival_ns)
         else:
             loop.call_at_ns(arrival_ns, receiver.receive, (segment,), receiver.context)
 
@@ -211,7 +211,7 @@ class Pipe:
         arrival_ns = max(arrival_ns, self._arrival_ns, self._loop.virtual_ns)
         self._arrival_ns = arrival_ns
         if self._receiver.gone:
-            self.refuse(segment, arrival_ns)
+            self.reject(segment, arrival_ns)
         else:
             self._loop.call_at_ns(arrival_ns, self._receiver.receive, (segment,), self._receiver.context)
 
@@ -263,7 +263,7 @@ class Pipe:
         if self._sender.writing_paused:
             self._sender.resume_if_drained()
 
-    def refuse(self, segment: Segment, arrival_ns: int) -> None:
+    def reject(self, segment: Segment, arrival_ns: int) -> None:
         """Answer a segment for a closed port with a reset, if the return link is open."""
         if segment.kind in ("open", "data") and self._back.passage(self._sender.port) == "open":
             back_ns = arrival_ns + self._back.delay_ns()

@@ -18,7 +18,7 @@ from types import FrameType
 from typing import Final
 
 from splitbrain.harness.environments.simulation.process import CURRENT, Killed
-from splitbrain.harness.environments.simulation.refusals import RefusingLoop, SimulationError, find_caller
+from splitbrain.harness.environments.simulation.rejections import RejectingLoop, SimulationError, find_caller
 
 SPIN_S: Final = 10.0
 """Processor seconds that the servers may use before the clock has advanced by PROGRESS_NS."""
@@ -27,7 +27,7 @@ TICK_S: Final = 0.1
 
 
 @contextmanager
-def interrupt_spins(loop: RefusingLoop, now_ns: Callable[[], int]) -> Iterator[None]:
+def interrupt_spins(loop: RejectingLoop, now_ns: Callable[[], int]) -> Iterator[None]:
     """Within the block, interrupt a server that spins, and stop `loop` with an error that names the line."""
     if threading.current_thread() is not threading.main_thread():
         yield
@@ -45,11 +45,11 @@ def interrupt_spins(loop: RefusingLoop, now_ns: Callable[[], int]) -> Iterator[N
             return
         spent_s += TICK_S
         # After the first spin, interrupt the other servers at once, so that the cleanup doesn't wait for each.
-        if spent_s < SPIN_S and not isinstance(loop.refusal, SpinError):
+        if spent_s < SPIN_S and not isinstance(loop.rejection, SpinError):
             return
-        if loop.refusal is None:
+        if loop.rejection is None:
             line, _ = find_caller(frame)
-            loop.refusal = SpinError(process.host, line, now_ns())
+            loop.rejection = SpinError(process.host, line, now_ns())
             loop.stop()
         raise Killed
 

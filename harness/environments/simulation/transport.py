@@ -3,7 +3,7 @@
 `receive` runs in the context of the owning process, so a paused or dead process reads nothing. `kernel_lost` runs
 outside of any process, because resets and timeouts hit a socket regardless; the process finds out when it runs next.
 
-Limits: `BufferedProtocol` is refused; nothing is encrypted.
+Limits: `BufferedProtocol` is rejected; nothing is encrypted.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from typing import Any, Final
 from splitbrain.harness.environments.simulation.base_loop import BaseLoop
 from splitbrain.harness.environments.simulation.pipe import Pipe, Segment
 from splitbrain.harness.environments.simulation.process import Killed, Process
-from splitbrain.harness.environments.simulation.refusals import refuse
+from splitbrain.harness.environments.simulation.rejections import reject
 
 KERNEL_BUFFER_BYTES: Final = 256 * 1024
 """Combined size of both kernels' socket buffers, which fill up before the transport's own buffer."""
@@ -83,7 +83,7 @@ class SimTransport(asyncio.Transport):
     def receive(self, segment: Segment) -> None:
         """Handle an arriving segment. Runs in the context of the owning process."""
         if self.gone:
-            self.incoming.refuse(segment, self._loop.virtual_ns)
+            self.incoming.reject(segment, self._loop.virtual_ns)
         elif self._delivers_directly or segment.kind == "open":
             self._deliver(segment)
         else:
@@ -252,7 +252,7 @@ class SimTransport(asyncio.Transport):
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
         if isinstance(protocol, asyncio.BufferedProtocol):
-            refuse("A BufferedProtocol", "use asyncio.Protocol or streams")
+            reject("A BufferedProtocol", "use asyncio.Protocol or streams")
         self._protocol = protocol
 
     def get_protocol(self) -> asyncio.BaseProtocol:

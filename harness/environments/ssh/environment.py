@@ -43,7 +43,7 @@ OPTIONS: Final = (
         help="ssh: comma-separated files of host keys; empty: ~/.ssh/known_hosts",
         separator=",",
     ),
-    Option("strict_host_keys", default=True, help="ssh: refuse a machine whose host key is not known"),
+    Option("strict_host_keys", default=True, help="ssh: reject a machine whose host key is not known"),
     Option("jump", default="", help="ssh: jump host, as [USER@]HOST[:PORT]"),
     Option("sudo", default=False, help="ssh: run all commands with `sudo -n`"),
 )

@@ -35,7 +35,7 @@ HELPERS: Final = ("probe_listener.py", "connect.py", "link_queue.py")
 SETUP_S: Final = 60.0
 CLEAN_S: Final = 20.0
 REFUSED: Final = 3
-"""The exit status with which `machine.sh prepare` refuses a machine. It has left nothing there to clean."""
+"""The exit status with which `machine.sh prepare` rejects a machine. It has left nothing there to clean."""
 
 
 class Fleet:

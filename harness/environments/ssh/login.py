@@ -1,6 +1,6 @@
 """Logs in to a machine like the user's own `ssh`: with keys, agent, jump host, known hosts and ~/.ssh/config.
 
-Host keys are checked strictly by default: a machine that ~/.ssh/known_hosts does not know is refused, with
+Host keys are checked strictly by default: a machine that ~/.ssh/known_hosts does not know is rejected, with
 the command that makes it known. Keys are tried in this order: the ones given, the agent's, the usual files of ~/.ssh.
 
 Limits: keys with a passphrase come from an agent; passwords are not supported, so that none is ever asked for or kept.

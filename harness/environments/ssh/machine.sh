@@ -1,11 +1,11 @@
 #!/bin/sh
 # Prepares a machine for a run, and cleans it afterwards. The harness sends this script over SSH and runs it as root.
 #
-#     machine.sh prepare RUN CHAIN PORT    refuse a machine that is in use, make directories and the chain for cuts
+#     machine.sh prepare RUN CHAIN PORT    reject a machine that is in use, make directories and the chain for cuts
 #     machine.sh listen PORT               start the listener that records which probes reach this machine
 #     machine.sh clean CHAIN               kill the programs, remove the directories and chains, and print "clean"
 #
-# `prepare` exits with 3 if it refuses the machine.
+# `prepare` exits with 3 if it rejects the machine.
 # Everything that a run creates is below these four directories, and in two chains of the packet filter.
 set -eu
 code=/opt/splitbrain

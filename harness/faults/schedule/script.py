@@ -14,7 +14,7 @@ The faults of a scenario overlap as they are listed. Any other fault waits until
 if faults may overlap, none of its kind. A fault's duration counts from the end of its injection, or from its `until`.
 
 The nemesis does one thing at a time, in chronological order. If several things are overdue, stops come first. What it
-refuses, for example because there is no leader, is tried again. The history records each refusal.
+rejects, for example because there is no leader, is tried again. The history records each rejection.
 
 >>> from splitbrain.generator.simulate import quick
 >>> script = FaultScript.of([PlannedFault(kind="kill", at_s=1.0, duration_s=0.5)], Lifecycle(), time_limit_s=10)
@@ -62,7 +62,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
         triggered_ns, trigger_node: When and where its trigger fired.
         not_before_ns: Its next start or stop is not tried before this time.
         tried_ns: The first attempt to start it.
-        refusals: How often its start was refused.
+        rejections: How often its start was rejected.
         began_ns, ended_ns: When it took effect, and when it was healed. Both are set when it is given up.
         node: The first node that it hit.
         leader: Who led when it took effect. Of several leaders, the one that it hit; None if it hit not just one.
@@ -77,7 +77,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
     trigger_node: str | None = None
     not_before_ns: int = 0
     tried_ns: int | None = None
-    refusals: int = 0
+    rejections: int = 0
     began_ns: int | None = None
     ended_ns: int | None = None
     node: str | None = None
@@ -100,7 +100,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         overlap, keeps_pauses: See `of`.
-        refusals_max: How many retries fit into the time that an election may take.
+        rejections_max: How many retries fit into the time that an election may take.
         end_ns: When the main phase ends.
         states: By index in `faults`, the progress of the current scenario's faults, and of those outside scenarios.
         next_start, next_stop: The earliest of each, as of the last event; None if no fault has a time.
@@ -119,7 +119,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     faults: tuple[PlannedFault, ...]
     overlap: bool
     keeps_pauses: bool
-    refusals_max: int
+    rejections_max: int
     end_ns: int
     states: Mapping[int, FaultState]
     next_start: Due | None = None
@@ -159,7 +159,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             faults=tuple(faults),
             overlap=overlap,
             keeps_pauses=keeps_pauses,
-            refusals_max=round(lifecycle.elect_s * SECOND_NS / RETRY_NS),
+            rejections_max=round(lifecycle.elect_s * SECOND_NS / RETRY_NS),
             end_ns=to_ns(time_limit_s),
             states={index: FaultState() for index, fault in enumerate(faults) if not fault.scenario},
             later_scenarios=tuple(tuple(indexes) for _, indexes in scenarios),
@@ -388,7 +388,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
                 return replace(state, stage="in force", not_before_ns=retry_ns)
             if self._gives_up(index, now_ns):
                 return replace(state, stage="given up", began_ns=now_ns, ended_ns=now_ns)
-            return replace(state, stage="waiting", not_before_ns=retry_ns, refusals=state.refusals + 1)
+            return replace(state, stage="waiting", not_before_ns=retry_ns, rejections=state.rejections + 1)
         if state.stage != "starting":
             return replace(state, stage="over", ended_ns=now_ns)
 
@@ -413,7 +413,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if not self._was_injected(fault.kind):
             return False  # a run that misses one of its kinds is untested
         is_crash_point = fault.after is not None and fault.after.is_file_call  # its moment has passed
-        return is_crash_point or state.refusals >= self.refusals_max
+        return is_crash_point or state.rejections >= self.rejections_max
 
     def _was_injected(self, kind: str) -> bool:
         return kind in self._find_kinds(("in force", "stopping", "over"))

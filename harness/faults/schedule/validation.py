@@ -59,7 +59,7 @@ def check_targets(plan: Plan, operations: Collection[str]) -> None:
 def check_programs(plan: Plan, system: System) -> None:
     """Raise PlanError if a target names a program that the system lacks, or that no fault can hit by itself.
 
-    The holder of a lease is a program too, so that target is refused for a system without one.
+    The holder of a lease is a program too, so that target is rejected for a system without one.
     """
     drawn_kinds = plan.nemesis if plan.faults is None else ()
     _check_program(plan.target, drawn_kinds, system, plan.on)

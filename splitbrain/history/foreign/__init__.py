@@ -8,7 +8,7 @@
     jepsen_nemesis      its faults
     jepsen_versions     registers whose values are [version value]
     records             other names for the fields, and one record for each operation
-    advice              what --names should say about a file that is refused for its fields
+    advice              what --names should say about a file that is rejected for its fields
     answers             what the changes in such records answered
     porcupine           the operations in its page
     maelstrom           broadcast and echo

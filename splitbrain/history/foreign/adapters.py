@@ -49,7 +49,7 @@ def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) 
         events = [event for event in events if event.f != _INIT]
         functions.remove(_INIT)
     if functions == {maelstrom.ECHO} and not model:
-        raise maelstrom.refuse_echo(events)
+        raise maelstrom.reject_echo(events)
     if maelstrom.is_broadcast(functions, model):
         events = maelstrom.rename_broadcasts(events)
         model = model or "eventual-set"

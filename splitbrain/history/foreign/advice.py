@@ -1,6 +1,6 @@
-"""Says what `--names` should be for a file that is refused for its fields.
+"""Says what `--names` should be for a file that is rejected for its fields.
 
-People paste what a refusal suggests, so a wrong guess becomes a wrong verdict. A role is suggested only if one field
+People paste what a rejection suggests, so a wrong guess becomes a wrong verdict. A role is suggested only if one field
 alone fits it, and a name counts for more than how the values run. Whatever stays open is asked, with the fields that
 are free. To ignore a field is never suggested.
 """
@@ -35,7 +35,7 @@ class Advice(NamedTuple):
     """What to tell the owner of a refused file.
 
     Attributes:
-        doubts: The fields for which it is refused.
+        doubts: The fields for which it is rejected.
         meanings: The role of each field whose name or values support one.
         questions: What the user must settle besides, as phrases.
         free: The fields that still have no role.
@@ -47,7 +47,7 @@ class Advice(NamedTuple):
     free: Sequence[str]
 
     def describe(self) -> str:
-        """Write the refusal. It has an option to paste only if nothing is open."""
+        """Write the rejection. It has an option to paste only if nothing is open."""
         problem = f"fields that are not understood could decide the verdict ({_list_words(self.doubts)})"
         pairs = ",".join(f"{role}={quote_name(name)}" for name, role in self.meanings.items())
         if not self.questions:

@@ -2,7 +2,7 @@
 
 Our models take no result from a put, an append or a delete, and only yes or no from a cas. A recorder may still write
 one. It may say that the operation failed, or show the state. So each such answer is read as the outcome, or named in a
-note, or refused. The user settles a refusal with a name such as `append:result`: the field `result` of appends alone.
+note, or refused. The user settles a rejection with a name such as `append:result`: the field `result` of appends alone.
 """
 
 from __future__ import annotations
@@ -128,13 +128,13 @@ class Answers:
             return "ok"
         outcome = OUTCOMES.get(join_words(output)) if isinstance(output, str) else None
         if outcome is None:
-            raise self._refuse_output(record)
+            raise self._reject_output(record)
         return self._doubt(f, output) if outcome == "info" else outcome
 
     def _read_blank(self, record: Record, f: str, output: Any) -> str:
         """A blank answer says nothing if the function never has another. Else it may be one that never came."""
         if output == 0 and f == "cas" and record.get("ok") is None:
-            raise self._refuse_output(record)
+            raise self._reject_output(record)
         is_confirmed = record.get("type") is not None or record.get("ok") is True
         if is_confirmed or self._outputs[f] <= {quote_value(output)}:
             return "ok"
@@ -144,7 +144,7 @@ class Answers:
         self._note(f"Each {f} that answered {quote_value(output)} was taken as indeterminate.")
         return "info"
 
-    def _refuse_output(self, record: Record) -> MalformedError:
+    def _reject_output(self, record: Record) -> MalformedError:
         name = self._name_field(record, "output")
         return MalformedError(
             f"the answer {quote_value(record['output'])} of this {record['f']} is not understood, and could decide the"

@@ -30,7 +30,7 @@ def rename_broadcasts(events: Sequence[WrittenEvent]) -> list[WrittenEvent]:
     return [replace(event, f="add") if event.f == BROADCAST else event for event in events]
 
 
-def refuse_echo(events: Sequence[WrittenEvent]) -> ArrangementError:
+def reject_echo(events: Sequence[WrittenEvent]) -> ArrangementError:
     """Build the error for a history of the echo workload."""
     first = next(event for event in events if event.f == ECHO)
     return ArrangementError(

@@ -5,7 +5,7 @@ The page has each operation as a client, two times and a description:
     put('a', 'x')        get('a') -> 'x'        append('a', 'y')        cas(1, 2) -> ok        read() -> null
 
 Limits: a model describes its operations as it likes. Only these forms are read, which are those of Porcupine's own
-models; any other is refused.
+models; any other is rejected.
 Source: visualization.go of https://github.com/anishathalye/porcupine.
 """
 
@@ -40,7 +40,7 @@ def read_page(text: str) -> tuple[list[Record], int]:
     records = []
     try:
         data, _ = json.JSONDecoder().raw_decode(text, match.end())
-        json.dumps(data, ensure_ascii=False).encode()  # refuses half of a surrogate pair
+        json.dumps(data, ensure_ascii=False).encode()  # rejects half of a surrogate pair
         partitions = data["Partitions"] if isinstance(data, dict) else data  # older pages have only the list
         for number, partition in enumerate(partitions):
             for element in partition["History"]:
@@ -57,17 +57,17 @@ def read_page(text: str) -> tuple[list[Record], int]:
 
 
 def _parse_description(description: str) -> Record:
-    refusal = MalformedError(
+    rejection = MalformedError(
         f"the page describes an operation as {quote_value(description)}; wanted one such as put('k', 'v'),"
         " append('k', 'v'), delete('k'), cas('k', 'old', 'new') -> ok or get('k') -> 'v'"
     )
     match = _DESCRIPTION.fullmatch(description)
     if match is None or not _VALUES.fullmatch(match["arguments"]):
-        raise refusal
+        raise rejection
     f = USUAL_FUNCTIONS.get(match["f"].lower())
     arguments = list(map(_parse_value, re.findall(_VALUE, match["arguments"])))
     if f is None or len(arguments) - _ARGUMENT_COUNTS[f] not in (0, 1):
-        raise refusal
+        raise rejection
 
     record: Record = {"f": match["f"]}
     if len(arguments) > _ARGUMENT_COUNTS[f]:
@@ -77,10 +77,10 @@ def _parse_description(description: str) -> Record:
     result = match["result"]
     if f == "get" and result != "unknown":
         if not re.fullmatch(_VALUE, result or ""):
-            raise refusal
+            raise rejection
         return record | {"value": _parse_value(result)}
     if result not in _OUTCOMES or (result == "false" and f != "cas") or (result is None and f == "cas"):
-        raise refusal
+        raise rejection
     return record | {"type": _OUTCOMES[result]}
 
 

@@ -116,7 +116,7 @@ def _translate_records(records: Sequence[Record], roles: Mapping[str, str], give
             operations.append(_split_operation(record, answers))
         except MalformedError as error:
             raise RecordError(row, error) from error
-    _refuse_other_units(operations)
+    _reject_other_units(operations)
     _separate_processes(operations)
     # Where times are equal, the events of a process keep the order in which they are listed.
     rows = sorted(range(len(operations)), key=lambda row: operations[row].times)
@@ -241,7 +241,7 @@ def _is_only_answered(record: Record, f: str) -> bool:
     return f in ASKS and not says_how and bool(_find_result(record, f).get("value"))
 
 
-def _refuse_other_units(operations: Sequence[_EventPair]) -> None:
+def _reject_other_units(operations: Sequence[_EventPair]) -> None:
     """Raise `MalformedError` if the ends seem to have a smaller unit than the starts. Then everything would overlap."""
     answered = [operation for operation in operations if operation.completion["type"] == "ok"]
     clients = {repr(operation.invocation.get("process")) for operation in answered}

@@ -44,7 +44,7 @@ def send_result(state: State, reference: Reference, result: CommandResult) -> No
         _reply(state, reference, answer)
 
 
-def refuse(state: State, reference: Reference, error: str) -> None:
+def reject(state: State, reference: Reference, error: str) -> None:
     """Answer that the request had no effect, with the leader and its generation as a hint, if known."""
     leader = state.first_leader if state.has_bug("stale-hints") else state.leader
     answer: dict[str, Any] = {"status": "refused", "error": error, "leader": leader}
@@ -55,8 +55,8 @@ def refuse(state: State, reference: Reference, error: str) -> None:
 
 def send_interrupted(state: State, reference: Reference, error: str) -> None:
     """Stop waiting for a write that is in the log. This leader or the next may still commit it."""
-    if state.has_bug("doubt-told-as-refusal"):
-        refuse(state, reference, error)
+    if state.has_bug("doubt-told-as-rejection"):
+        reject(state, reference, error)
     else:
         send_indeterminate(state, reference, error)
 

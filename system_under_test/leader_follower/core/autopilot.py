@@ -29,7 +29,7 @@ def tick(state: State) -> None:
         return
     period_ns = state.configuration.autopilot_ns
     state.autopilot_due_ns = state.now_ns + period_ns // 2
-    # `on_change` refuses a change while another is under way, so normally only the first of these takes effect.
+    # `on_change` rejects a change while another is under way, so normally only the first of these takes effect.
     for name in _find_silent_members(state, period_ns):
         changes.on_change(state, Request(reference=NO_CLIENT, f="remove-node", key=name))
     non_members = [node for node in state.configuration.nodes if node not in state.members]

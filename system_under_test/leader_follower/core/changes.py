@@ -4,9 +4,9 @@
 
 Three rules apply:
 
-- A change is refused while another one is uncommitted. Two changes at once could leave two majorities without a common
+- A change is rejected while another one is uncommitted. Two changes at once could leave two majorities without a common
   node (Raft thesis, 4.1).
-- A change is refused until the leader has committed an entry of its own generation. Before that, another node may hold
+- A change is rejected until the leader has committed an entry of its own generation. Before that, another node may hold
   an uncommitted change of an earlier leader, and win an election with it (Ongaro, raft-dev mailing list, 2015).
 - A new node first catches up as a follower that does not count towards a majority. Otherwise commits could have to wait
   until it has copied the whole log (Raft thesis, 4.2.1).
@@ -26,10 +26,10 @@ CAUGHT_UP_ENTRIES = 64
 
 
 def on_change(state: State, request: Request) -> None:
-    """Begin to add or remove a node, or refuse it."""
-    refusal = _find_refusal(state, request)
-    if refusal is not None:
-        answers.refuse(state, request.reference, refusal)
+    """Begin to add or remove a node, or reject it."""
+    rejection = _find_rejection(state, request)
+    if rejection is not None:
+        answers.reject(state, request.reference, rejection)
     elif request.f == "remove-node":
         _append_change(state, "remove-node", request.key, request.reference)
     else:
@@ -57,11 +57,11 @@ def expire(state: State) -> None:
         joining = state.joining
         state.joining = None
         del state.followers[joining.name]
-        answers.refuse(state, joining.reference, "not-caught-up")
+        answers.reject(state, joining.reference, "not-caught-up")
 
 
-def _find_refusal(state: State, request: Request) -> str | None:
-    """Return the error code for refusing the change; None if it is allowed."""
+def _find_rejection(state: State, request: Request) -> str | None:
+    """Return the error code for rejecting the change; None if it is allowed."""
     name = request.key
     if state.role != "leader":
         return "not-leader"

@@ -54,7 +54,7 @@ def tick(state: State) -> None:
 
 
 def on_vote_request(state: State, source: str, message: VoteRequest) -> None:
-    """Grant or refuse the vote or pre-vote that `source` requests."""
+    """Grant or reject the vote or pre-vote that `source` requests."""
     bound_by_lease = lease.is_promised(state, message.released)
     if message.pre_vote:
         # A pre-vote only says "I would vote for you". It changes nothing here.
@@ -80,7 +80,7 @@ def on_vote_request(state: State, source: str, message: VoteRequest) -> None:
 
 
 def on_vote_answer(state: State, source: str, message: VoteAnswer) -> None:
-    """Count a vote from `source`, or adopt the newer generation of a refusal."""
+    """Count a vote from `source`, or adopt the newer generation of a rejection."""
     if not message.granted:
         if message.generation > state.generation:
             become_follower(state, message.generation, leader=None)

@@ -25,10 +25,10 @@ FIRST_NUMBER_MAX = 1 << 52
 def forward(state: State, request: Request) -> None:
     """Send a client's command to the leader, and let the client wait."""
     if state.leader is None or state.leader == state.configuration.name:
-        answers.refuse(state, request.reference, "not-leader")
+        answers.reject(state, request.reference, "not-leader")
         return
     if len(state.forwarded) >= FORWARDED_MAX:
-        answers.refuse(state, request.reference, "busy")
+        answers.reject(state, request.reference, "busy")
         return
     if state.last_forward_number == 0:
         state.last_forward_number = int(state.random.random() * FIRST_NUMBER_MAX)
@@ -52,7 +52,7 @@ def on_forward(state: State, source: str, message: Forward) -> None:
     if message.generation == state.generation or not state.configuration.fences:
         writes.submit(state, reference, message.command)
     else:
-        answers.refuse(state, reference, "not-leader")
+        answers.reject(state, reference, "not-leader")
 
 
 def on_answer(state: State, message: ForwardAnswer) -> None:

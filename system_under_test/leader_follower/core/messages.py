@@ -82,7 +82,7 @@ class VoteRequest(NamedTuple):
 
 
 class VoteAnswer(NamedTuple):
-    """Grants or refuses a vote. A grant repeats the requested generation; a refusal carries the voter's own."""
+    """Grants or rejects a vote. A grant repeats the requested generation; a rejection carries the voter's own."""
 
     generation: int
     granted: bool
@@ -102,9 +102,9 @@ class PrepareRequest(NamedTuple):
 
 
 class PrepareAnswer(NamedTuple):
-    """Paxos, phase 1: a promise to refuse smaller ballots, or a refusal.
+    """Paxos, phase 1: a promise to reject smaller ballots, or a rejection.
 
-    A promise reports the accepted ballot and leader (0 and "" if none) and the end of the acceptor's log. A refusal
+    A promise reports the accepted ballot and leader (0 and "" if none) and the end of the acceptor's log. A rejection
     reports the `promised_number` or a newer generation.
     """
 

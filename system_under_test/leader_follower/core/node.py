@@ -227,7 +227,7 @@ class StoreNode:
             return
 
         # All other requests change something, so an outdated node must not accept them.
-        if fencing.refuse_if_outdated(state, request):
+        if fencing.reject_if_outdated(state, request):
             return
         if request.f == "transfer":
             transfer.on_transfer(state, request)

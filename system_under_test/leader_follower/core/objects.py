@@ -7,7 +7,7 @@
     lock       its holder and token  acquire, release
 
 A key that holds null counts as unwritten, and the first operation decides its kind. Later operations for another kind
-are refused with "wrong-type". `delete` resets any key to null.
+are rejected with "wrong-type". `delete` resets any key to null.
 
 An operation changes the object in place and returns a value, or raises `OperationRefused` without changing it.
 Operations are deterministic, so every node gets the same result.
@@ -47,7 +47,7 @@ EMPTY: dict[str, Callable[[], Any]] = {
 """The initial content of each kind. A set maps `type_tagged(element)` to element; a held lock is (holder, token)."""
 
 
-class OperationRefused(Exception):  # noqa: N818 - a refusal is an answer, not an error
+class OperationRefused(Exception):  # noqa: N818 - a rejection is an answer, not an error
     """The object rejects the operation. `error` is a short code; `value` is its content, where that is useful."""
 
     def __init__(self, error: str, value: Any = None) -> None:

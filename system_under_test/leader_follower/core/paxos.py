@@ -3,7 +3,7 @@
 Each generation is one Paxos instance. A node that finds the leader silent proposes in a ballot (number, own name):
 
 1. The proposer sends `PrepareRequest` with its ballot.
-2. Each acceptor promises to refuse smaller ballots. It reports what it has accepted so far, and where its log ends.
+2. Each acceptor promises to reject smaller ballots. It reports what it has accepted so far, and where its log ends.
 3. Once a majority has promised, the proposer chooses a leader. If any of them has accepted one, it must choose the one
    of the largest ballot. Otherwise it chooses the node with the most up-to-date log. It sends `AcceptRequest`.
 4. Each acceptor accepts that leader, unless it has promised a larger ballot meanwhile.
@@ -12,7 +12,7 @@ Each generation is one Paxos instance. A node that finds the leader silent propo
 Acceptors save their state before they answer.
 
 In Raft, the voters ensure that the leader's log is up to date. Here the proposer's choice does. An acceptor that
-promises enters the generation and refuses entries of older leaders from then on, so the log position that it reports
+promises enters the generation and rejects entries of older leaders from then on, so the log position that it reports
 covers everything it has acknowledged. A committed entry is on a majority of disks, which overlaps the majority that
 promised. So the most up-to-date log among them has that entry (Raft paper, 5.4.3). Any leader that a later ballot
 finds accepted was chosen by the same rule.
@@ -20,7 +20,7 @@ finds accepted was chosen by the same rule.
 The proposer's own log may therefore be behind. But its membership must be as new as each acceptor's: two ballots that
 used memberships two changes apart could have disjoint majorities.
 
-- An acceptor keeps only the state of its current generation, since it refuses the messages of older ones. That state is
+- An acceptor keeps only the state of its current generation, since it rejects the messages of older ones. That state is
   saved in `State.vote`.
 - A restarted node never leads the generation in which it restarted (`barred_generation`). It may have led it before
   and lost entries that others saw, or it may have reported entries that it then lost.
@@ -101,7 +101,7 @@ def on_prepare(state: State, source: str, message: PrepareRequest) -> None:
     has_old_members = (message.members_generation, message.members_index) < state.memberships[-1].version
     bound_by_lease = is_new_generation and lease.is_promised(state, message.released)
     if message.generation < state.generation or has_old_members or bound_by_lease:
-        _refuse_prepare(state, source, message, promised_number=0)
+        _reject_prepare(state, source, message, promised_number=0)
         return
     if is_new_generation:
         become_follower(state, message.generation, leader=None)
@@ -110,7 +110,7 @@ def on_prepare(state: State, source: str, message: PrepareRequest) -> None:
     ballot = (message.number, source)
     if ballot < acceptor.promised:
         promised_number, _ = acceptor.promised
-        _refuse_prepare(state, source, message, promised_number)
+        _reject_prepare(state, source, message, promised_number)
         return
 
     _yield_to_ballot(state, message.number)
@@ -132,7 +132,7 @@ def on_prepare(state: State, source: str, message: PrepareRequest) -> None:
 
 
 def on_prepare_answer(state: State, source: str, message: PrepareAnswer) -> None:
-    """Count a promise from `source`, or note the newer generation or larger ballot of a refusal."""
+    """Count a promise from `source`, or note the newer generation or larger ballot of a rejection."""
     if message.generation > state.generation:
         become_follower(state, message.generation, leader=None)
         return
@@ -186,7 +186,7 @@ def read_acceptor_state(state: State) -> AcceptorState:
     if state.vote is None:
         return FRESH_ACCEPTOR
     if isinstance(state.vote, str):
-        # The node voted under `raft` before its options changed. That election may have had a winner, so it refuses all
+        # The node voted under `raft` before its options changed. That election may have had a winner, so it rejects all
         # ballots of this generation.
         return FRESH_ACCEPTOR._replace(promised=UNBEATABLE_BALLOT)
     promised_number, promised_to, accepted_number, accepted_by, leader = state.vote
@@ -282,8 +282,8 @@ def _yield_to_ballot(state: State, number: int) -> None:
     state.ballot_floor = max(state.ballot_floor, number)
 
 
-def _refuse_prepare(state: State, proposer: str, message: PrepareRequest, promised_number: int) -> None:
-    refusal = PrepareAnswer(
+def _reject_prepare(state: State, proposer: str, message: PrepareRequest, promised_number: int) -> None:
+    rejection = PrepareAnswer(
         generation=state.generation,
         number=message.number,
         granted=False,
@@ -294,7 +294,7 @@ def _refuse_prepare(state: State, proposer: str, message: PrepareRequest, promis
         last_generation=0,
         last_index=0,
     )
-    state.send(proposer, refusal)
+    state.send(proposer, rejection)
 
 
 def _send_to_others(state: State, message: PrepareRequest | AcceptRequest | Decided) -> None:

@@ -4,7 +4,7 @@
   arrived, and once it has committed an entry of its own generation (ReadIndex: Raft thesis, 6.4). One round serves all
   earlier reads. With `async` replication there is no round, so a replaced leader serves stale data.
 - `lease`: linearizable if clocks can be trusted. The leader serves at once while its lease holds (`lease.py`).
-  Otherwise the read falls back to `leader`, or is refused with "no-lease" under `async`.
+  Otherwise the read falls back to `leader`, or is rejected with "no-lease" under `async`.
 - `leader-local`: a leader answers at once, even if it was replaced without noticing it.
 - `follower`: any node answers at once from what it has applied, which may be arbitrarily stale.
 - `session`: as `follower`, once the node has applied the position in the client's token. Refused with
@@ -43,17 +43,17 @@ REPLICA_TEXT_MAX = 60
 
 
 def on_read(state: State, request: Request) -> None:
-    """Refuse a read, serve it at once, or queue it until a round confirms it or its token is applied."""
+    """Reject a read, serve it at once, or queue it until a round confirms it or its token is applied."""
     if request.mode in LEADER_MODES and state.role != "leader":
-        answers.refuse(state, request.reference, "not-leader")
+        answers.reject(state, request.reference, "not-leader")
     elif request.mode == "lease" and not _has_lease_or_can_ask(state):
-        answers.refuse(state, request.reference, "no-lease")
+        answers.reject(state, request.reference, "no-lease")
     elif request.mode == "bounded" and not rounds.is_fresh(state):
-        answers.refuse(state, request.reference, "too-stale")
+        answers.reject(state, request.reference, "too-stale")
     elif _is_served_at_once(state, request):
         _serve(state, request)
     elif len(state.reads_next) + len(state.reads_by_token) >= WAITING_READS_MAX:
-        answers.refuse(state, request.reference, "busy")
+        answers.reject(state, request.reference, "busy")
     else:
         queue = state.reads_by_token if request.mode == "session" else state.reads_next
         queue.append(WaitingRead(state.now_ns + state.configuration.wait_ns, request))
@@ -131,14 +131,14 @@ def on_applied(state: State) -> None:
 
 
 def expire(state: State) -> None:
-    """Refuse the reads that waited too long."""
+    """Reject the reads that waited too long."""
     for queue, error in (
         (state.reads_next, "unconfirmed"),
         (state.reads_in_round, "unconfirmed"),
         (state.reads_by_token, "not-caught-up"),
     ):
         while queue and queue[0].deadline_ns <= state.now_ns:
-            answers.refuse(state, queue.pop(0).request.reference, error)
+            answers.reject(state, queue.pop(0).request.reference, error)
 
 
 def _has_lease_or_can_ask(state: State) -> bool:

@@ -22,7 +22,7 @@ This store adds:
 - Rollback. Under `async`, an applied entry may exist only on the leader. When another node leads, that entry is cut
   from the log, and the state is rebuilt without it. The same happens with fencing off, or when disks lose what they
   had acknowledged. `State.rolled_back` counts these entries; a safe configuration has none.
-- A switch for fencing. With fencing, a node refuses messages of an older generation, and a leader that meets a newer
+- A switch for fencing. With fencing, a node rejects messages of an older generation, and a leader that meets a newer
   one steps down. Without it, followers accept whatever any leader sends, and a leader ignores other leaders.
 """
 

@@ -63,13 +63,13 @@ def _resign(state: State, successor: str | None) -> None:
     state.note(f"no longer leader of generation {state.generation}; {len(state.writes)} writes left open")
     state.leader = successor  # the answers below name it as a hint
 
-    # A waiting write is in the log, and the next leader may still commit it. A read has no effect, so it is refused.
+    # A waiting write is in the log, and the next leader may still commit it. A read has no effect, so it is rejected.
     for write in state.writes.values():
         answers.send_interrupted(state, write.reference, "leader-changed")
     for read in state.reads_next + state.reads_in_round:
-        answers.refuse(state, read.request.reference, "not-leader")
+        answers.reject(state, read.request.reference, "not-leader")
     if state.joining is not None:
-        answers.refuse(state, state.joining.reference, "leader-changed")
+        answers.reject(state, state.joining.reference, "leader-changed")
 
     state.writes = {}
     state.reads_next = []

@@ -29,7 +29,7 @@ Ballot = tuple[int, str]
 
 
 class WaitingRead(NamedTuple):
-    """A read that cannot be served yet, and the deadline at which it is refused."""
+    """A read that cannot be served yet, and the deadline at which it is rejected."""
 
     deadline_ns: int
     request: Request
@@ -56,7 +56,7 @@ class MembershipChange(NamedTuple):
 
 
 class Transfer(NamedTuple):
-    """A leadership transfer in progress. The leader refuses writes meanwhile."""
+    """A leadership transfer in progress. The leader rejects writes meanwhile."""
 
     target: str
     deadline_ns: int

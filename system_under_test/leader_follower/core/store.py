@@ -9,10 +9,10 @@ CommandResult(error='mismatch', value=5, version=(1, 1))
 ((5, (1, 1)), (1, 2))
 
 Keys hold objects (`objects.py`). A key that was never written reads as None, of version (0, 0). Every operation is
-decided here, when its entry is applied. So all nodes get the same result, and the value in a refusal was current at
+decided here, when its entry is applied. So all nodes get the same result, and the value in a rejection was current at
 that position of the log.
 
-A transaction is one entry, so it is isolated and atomic: if one part is refused, none takes effect.
+A transaction is one entry, so it is isolated and atomic: if one part is rejected, none takes effect.
 
 `dump` and `load` serialize the whole state, including the sessions:
 
@@ -113,14 +113,14 @@ class StateMachine:
             return CommandResult(error=None, value=None, version=self.applied)
         try:
             value = _apply_to_key(self._objects, f, key, arguments, self.applied)
-        except OperationRefused as refusal:
+        except OperationRefused as rejection:
             stored = self._objects.get(type_tagged(key))
             seen_version = NO_VERSION if stored is None else stored.version
-            return CommandResult(error=refusal.error, value=refusal.value, version=seen_version)
+            return CommandResult(error=rejection.error, value=rejection.value, version=seen_version)
         return CommandResult(error=None, value=value, version=self.applied)
 
     def _transact(self, parts: list[list[Any]]) -> CommandResult:
-        """Run all parts on copies of the objects that they write, and keep the copies if no part was refused."""
+        """Run all parts on copies of the objects that they write, and keep the copies if no part was rejected."""
         staged: Objects = {}
         for f, key, _ in parts:
             tagged_key = type_tagged(key)
@@ -130,8 +130,8 @@ class StateMachine:
             results = [self._run_part(part, staged) for part in parts]
             if len(json.dumps(results, separators=(",", ":"))) > ANSWER_BYTES_MAX:
                 raise OperationRefused("too-large")
-        except OperationRefused as refusal:
-            return CommandResult(error=refusal.error, value=None, version=self.applied)
+        except OperationRefused as rejection:
+            return CommandResult(error=rejection.error, value=None, version=self.applied)
         if self.tears_transactions and len(staged) > 1:
             last_key, last_object = staged.popitem()
             self._delayed_writes = {last_key: last_object}

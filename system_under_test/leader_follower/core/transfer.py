@@ -1,11 +1,11 @@
 """Transfer: the leader hands over to a chosen node, without waiting for an election timeout.
 
-The leader refuses writes during a transfer (Raft thesis, 3.10). Once the target has the whole log, the leader releases
+The leader rejects writes during a transfer (Raft thesis, 3.10). Once the target has the whole log, the leader releases
 its lease and tells the target to campaign. The target's vote requests name the released lease, so followers may vote at
 once. After an election timeout, the leader abandons the transfer. It continues without a lease for the rest of its
 generation, since votes may still be in flight.
 
-The old leader answers `ok` once it follows the target, a refusal if another node won, and `indeterminate` after the
+The old leader answers `ok` once it follows the target, a rejection if another node won, and `indeterminate` after the
 timeout.
 """
 
@@ -17,16 +17,16 @@ from .state import State, Transfer
 
 
 def on_transfer(state: State, request: Request) -> None:
-    """Begin a transfer, or refuse it."""
+    """Begin a transfer, or reject it."""
     target = request.key
     if state.role != "leader":
-        answers.refuse(state, request.reference, "not-leader")
+        answers.reject(state, request.reference, "not-leader")
     elif state.configuration.election == "none":
-        answers.refuse(state, request.reference, "no-elections")
+        answers.reject(state, request.reference, "no-elections")
     elif target not in state.members:
-        answers.refuse(state, request.reference, f"no-member: {target}")
+        answers.reject(state, request.reference, f"no-member: {target}")
     elif state.transfer is not None:
-        answers.refuse(state, request.reference, "transfer-in-progress")
+        answers.reject(state, request.reference, "transfer-in-progress")
     elif target == state.configuration.name:
         answers.send_value(state, request.reference, "ok", target, state.log.last_version())
     else:
@@ -57,7 +57,7 @@ def on_leader(state: State) -> None:
     if state.leader == transfer.target:
         answers.send_value(state, transfer.reference, "ok", transfer.target, state.applied())
     else:
-        answers.refuse(state, transfer.reference, f"other-leader: {state.leader}")
+        answers.reject(state, transfer.reference, f"other-leader: {state.leader}")
 
 
 def expire(state: State) -> None:

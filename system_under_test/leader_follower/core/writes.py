@@ -20,16 +20,16 @@ def build_request_command(request: Request) -> list[Any]:
 def submit(state: State, reference: Reference, command: list[Any]) -> None:
     """Append a command to the log, where its client waits until `replication.apply_committed` answers it.
 
-    A refusal must come before the command is appended. Afterwards, nobody can promise that it has no effect.
+    A rejection must come before the command is appended. Afterwards, nobody can promise that it has no effect.
     """
     if state.role != "leader":
-        answers.refuse(state, reference, "not-leader")
+        answers.reject(state, reference, "not-leader")
     elif state.transfer is not None:
-        answers.refuse(state, reference, "transferring")
+        answers.reject(state, reference, "transferring")
     elif state.disk_full:
-        answers.refuse(state, reference, "disk-full")
+        answers.reject(state, reference, "disk-full")
     elif len(state.writes) >= WAITING_WRITES_MAX:
-        answers.refuse(state, reference, "busy")
+        answers.reject(state, reference, "busy")
     else:
         command = planted_shortcuts.rewrite_command(state, command)
         entry = replication.append_as_leader(state, command)

@@ -6,7 +6,7 @@ that our frames never have. This module builds the C encoder and scanner once, a
 >>> to_json(["write", "x", 5]), from_json('["write","x",5]')
 ('["write","x",5]', ['write', 'x', 5])
 
-Limits: circular references are not detected. Infinity and NaN are refused in both directions.
+Limits: circular references are not detected. Infinity and NaN are rejected in both directions.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def from_json(text: str) -> Any:
     return value if end == len(text) else _DECODER.decode(text)
 
 
-def _refuse_constant(name: str) -> Any:
+def _reject_constant(name: str) -> Any:
     raise ValueError(f"{name} is not JSON")
 
 
@@ -48,7 +48,7 @@ def _build_encoder() -> Callable[[Any], str]:
     return lambda value: "".join(c_encoder(value, 0))  # 0 is the indentation level
 
 
-_DECODER = json.JSONDecoder(parse_constant=_refuse_constant)
+_DECODER = json.JSONDecoder(parse_constant=_reject_constant)
 _scan: Callable[[str, int], tuple[Any, int]] = _DECODER.scan_once  # type: ignore[attr-defined]  # missing from the stubs
 to_json = _build_encoder()
 """Encode a value as compact ASCII JSON; raises ValueError for infinity and NaN."""

@@ -4,7 +4,7 @@ It runs on one thread. Each incoming frame is an event, whose effects are carrie
 appended during one iteration of the loop are written and synced together (group commit). Only then does the node learn
 that they are durable, and acknowledge them.
 
-On a full disk, the node refuses new writes and keeps retrying the pending ones. Any other disk error stops the server,
+On a full disk, the node rejects new writes and keeps retrying the pending ones. Any other disk error stops the server,
 because it is unknown what a failed sync has lost.
 
 Limits: everything is bounded (connections, buffers, frames, waiting requests); a client that does not read its answers
@@ -313,7 +313,7 @@ class NodeServer:
             raise error
         if not self._disk_is_full:
             self._disk_is_full = True
-            self._machine.log("the disk is full: refusing writes")
+            self._machine.log("the disk is full: rejecting writes")
             self._loop.call_soon(self._handle, DiskFull(True))
         if not self._retry_due:
             self._retry_due = True
@@ -370,7 +370,7 @@ class NodeServer:
         """Unregister a closed connection."""
         self._connections.pop(number, None)
 
-    def refuse(self, number: int, reason: str) -> None:
+    def reject(self, number: int, reason: str) -> None:
         """Unregister a connection that sent a malformed frame, and log why."""
         self.forget(number)
         self._machine.log(f"connection {number} closed: {reason}")
@@ -414,7 +414,7 @@ class InboundConnection(asyncio.Protocol):
         self._number = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Register with the server, which may refuse."""
+        """Register with the server, which may reject."""
         self._transport = transport
         self._number = self._server.accept(self)
         if not self._number:
@@ -428,7 +428,7 @@ class InboundConnection(asyncio.Protocol):
             for value in self._decoder.feed(data):
                 self._server.dispatch(self._number, value)
         except BadFrame as error:
-            self._server.refuse(self._number, str(error))
+            self._server.reject(self._number, str(error))
             self._number = 0
             self._transport.close()
 

@@ -129,7 +129,7 @@ def find_valid_counterexample(checker):
 
 
 @pytest.mark.parametrize(("checker", "counterexample", "name"), DAMAGE.values(), ids=DAMAGE)
-def test_the_verifier_refuses_verdicts_that_the_history_does_not_support(checker, counterexample, name):
+def test_the_verifier_rejects_verdicts_that_the_history_does_not_support(checker, counterexample, name):
     history = history_of(counterexample)
     valid_history = history_of(find_valid_counterexample(checker))
     verdict = check(checker, history)

@@ -59,4 +59,4 @@ def test_an_old_word_is_caught(line: str) -> None:
 
 
 def test_similar_words_are_let_through() -> None:
-    assert not OLD.search("a knotted, stranded doubt-told-as-refusal; in doubtful cases")
+    assert not OLD.search("a knotted, stranded doubt-told-as-rejection; in doubtful cases")

@@ -1,4 +1,4 @@
-"""MongoDB's clients without servers: which errors are refusals, where operations go, and what sessions remember."""
+"""MongoDB's clients without servers: which errors are rejections, where operations go, and what sessions remember."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The MySQL family without servers: which errors are refusals, where clients write, and who takes over."""
+"""The MySQL family without servers: which errors are rejections, where clients write, and who takes over."""
 
 from __future__ import annotations
 

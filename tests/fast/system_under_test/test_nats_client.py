@@ -31,7 +31,7 @@ def failing_store(error: Exception) -> NatsStore:
         (APIError(503, err_code=STORE_FAILED), APIError),
     ],
 )
-def test_only_an_undelivered_write_is_refused(error, raised) -> None:
+def test_only_an_undelivered_write_is_rejected(error, raised) -> None:
     with pytest.raises(raised):
         asyncio.run(failing_store(error).put("k", "1", 7))
 

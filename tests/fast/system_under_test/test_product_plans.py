@@ -1,4 +1,4 @@
-"""What products make of a command line: their defaults, what they refuse, and how they explain a violation."""
+"""What products make of a command line: their defaults, what they reject, and how they explain a violation."""
 
 import pytest
 
@@ -26,7 +26,7 @@ def parse_test(arguments: str) -> Test:
         ("mysql-group --nodes 10", "at most 9 members"),
     ],
 )
-def test_impossible_options_are_refused_before_anything_starts(arguments: str, message: str) -> None:
+def test_impossible_options_are_rejected_before_anything_starts(arguments: str, message: str) -> None:
     with pytest.raises(PlanError, match=message):
         parse_test(arguments)
 
@@ -62,7 +62,7 @@ def test_every_workload_of_a_table_checks_one_of_its_guarantees(system: str) -> 
     ],
 )
 def test_documented_behaviour_gets_its_reason_and_is_no_bug(arguments: str, guarantee: str, reason: str) -> None:
-    # Only select the parts: a full parse would refuse power faults on a machine without loop devices.
+    # Only select the parts: a full parse would reject power faults on a machine without loop devices.
     _, fields = plan_arguments.parse_fields([*arguments.split()])
     selection = select(fields)
     options = fill_in_options(selection)

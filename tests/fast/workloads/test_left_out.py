@@ -53,7 +53,7 @@ def test_a_run_says_what_it_left_out() -> None:
     assert finished.result.blind_spots == ("No cas was sent: leader-follower has no such operation.",)
 
 
-def test_what_cannot_be_left_out_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_cannot_be_left_out_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     pretend_docker_works(monkeypatch)
     resolve({"system": "kubernetes", "workload": "watch"})
     with pytest.raises(PlanError, match="needs the operation events, which redis doesn't support"):

@@ -177,7 +177,7 @@ def test_intruders_try_to_release_the_lock_with_old_tokens():
     assert len(refused) > 20
 
 
-def test_without_intruders_no_release_is_refused():
+def test_without_intruders_no_release_is_rejected():
     plan = Plan(options=make_options(LOCK, intruders=0.0))
     assert not [op for op in run_workload(LOCK, plan, FakeStore()) if op.error == "not-holder"]
 

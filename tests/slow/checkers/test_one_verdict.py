@@ -32,7 +32,7 @@ def parse_options(words: list[str]) -> CheckOptions:
 
 
 def read(path: Path, text: str, options: Any) -> History | Outcome:
-    """The history that `splitbrain check` reads from a text, or the sentence that refuses it."""
+    """The history that `splitbrain check` reads from a text, or the sentence that rejects it."""
     path.write_text(text, encoding="utf-8")
     try:
         return load_history(path, options)
@@ -169,7 +169,7 @@ ODD_COUNTERS = {
 }
 
 
-def test_an_initial_state_that_the_guessed_model_cannot_have_is_refused(tmp_path, monkeypatch):
+def test_an_initial_state_that_the_guessed_model_cannot_have_is_rejected(tmp_path, monkeypatch):
     file = File({"splitbrain": 1, "initial": 2}, [*call(0, "enqueue", 1, 1), *call(1, "dequeue", None, 1)])
     assert compare_formats(file, tmp_path / "history", monkeypatch) == ("refused, in parts", "")
 

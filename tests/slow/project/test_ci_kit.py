@@ -195,7 +195,7 @@ def test_a_job_fails_unless_its_exit_code_is_accepted(
     assert not list(tmp_path.rglob("obeyed"))
 
 
-def test_the_schemas_accept_the_files_and_refuse_a_misspelt_key(tmp_path: Path) -> None:
+def test_the_schemas_accept_the_files_and_reject_a_misspelt_key(tmp_path: Path) -> None:
     (tmp_path / "used.yml").write_text(TEMPLATE.read_text() + GITLAB_EXAMPLE)
     # The schema allows anything in a hidden job, so the dots go.
     visible = re.sub(r"^\.", "", TEMPLATE.read_text(), flags=re.MULTILINE)
@@ -212,7 +212,7 @@ def test_the_schemas_accept_the_files_and_refuse_a_misspelt_key(tmp_path: Path) 
 
 
 @pytest.mark.actionlint
-def test_actionlint_accepts_the_workflows_and_refuses_a_misspelt_input(tmp_path: Path) -> None:
+def test_actionlint_accepts_the_workflows_and_rejects_a_misspelt_input(tmp_path: Path) -> None:
     copy(ROOT / ".github", tmp_path / ".github")
     (tmp_path / ".git").mkdir()
     example = re.sub(r"OWNER/splitbrain(\S+)@main", r".\1", GITHUB_EXAMPLE)

@@ -24,7 +24,7 @@ pytestmark = pytest.mark.real_time
 
 
 class FakeRedis(socketserver.StreamRequestHandler):
-    """Answers as Redis does: a replica has old data, and refuses to write."""
+    """Answers as Redis does: a replica has old data, and rejects to write."""
 
     replica = False
     texts: dict[str, str]

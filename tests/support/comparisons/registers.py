@@ -27,9 +27,9 @@ KINDS = [
 """Each row has the model, the header's `fail_cas`, and the initial value."""
 
 
-def make_batch(seed: int, model: str, refusals: str, initial: Any) -> list[list[Op]]:
+def make_batch(seed: int, model: str, rejections: str, initial: Any) -> list[list[Op]]:
     random = Random(seed)
-    shapes = [random_shape(random, model == "cas-register", refusals) for _ in range(KEYS)]
+    shapes = [random_shape(random, model == "cas-register", rejections) for _ in range(KEYS)]
     return [random_events(random, shape, initial) for shape in shapes]
 
 
@@ -53,8 +53,8 @@ def compare(seed: int, header: Header) -> int:
     return len(broken)
 
 
-def compare_registers(model: str, refusals: Any, initial: Any, seeds: Seeds) -> None:
-    header = Header(splitbrain=1, model=model, initial=initial, fail_cas=refusals)
+def compare_registers(model: str, rejections: Any, initial: Any, seeds: Seeds) -> None:
+    header = Header(splitbrain=1, model=model, initial=initial, fail_cas=rejections)
     broken = sum(compare(seed, header) for seed in seeds)
     seeds.note(broken)
     assert 0.05 < broken / (len(seeds) * KEYS) < 0.6, "too one-sided to show anything"

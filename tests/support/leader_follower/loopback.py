@@ -19,7 +19,7 @@ FAST = {"heartbeat_ms": 40, "election_timeout_ms": 600}
 def reserved_addresses(names):
     """Yield an address for each name, which no other process gets, even while its server is down.
 
-    A socket that is bound but does not listen holds the port and refuses connections. A server can still listen there,
+    A socket that is bound but does not listen holds the port and rejects connections. A server can still listen there,
     because asyncio sets SO_REUSEADDR too.
     """
     with contextlib.ExitStack() as stack:

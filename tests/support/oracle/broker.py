@@ -200,7 +200,7 @@ class Group:
         return search(self.start, frozenset(self.requests))
 
     def can_commit(self, committed):
-        """A group refuses a transaction that overlaps another, unless it was rewound meanwhile."""
+        """A group rejects a transaction that overlaps another, unless it was rewound meanwhile."""
         claims = [(call, offsets) for call, offsets in self.claims if call in committed]
         for (first, first_offsets), (second, second_offsets) in combinations(claims, 2):
             end = max(first.end, second.end)

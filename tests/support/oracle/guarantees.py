@@ -371,9 +371,9 @@ def _has_sequential_order(calls: list[_RegisterCall], initial: object) -> bool:
     return can_order(tuple(calls), {})
 
 
-def with_refusals_as_reads(events: Sequence[Op], refusals: str) -> list[Op]:
+def with_rejections_as_reads(events: Sequence[Op], rejections: str) -> list[Op]:
     """Turn each failed compare-and-set that returned the current value into a read."""
-    if refusals != "returned":
+    if rejections != "returned":
         return list(events)
     changes = {}  # the new type and value of an event, by its index
     for begin, completion in _find_completions(events).items():

@@ -25,11 +25,11 @@ class Shape:
     cas: float
     lies: float
     doubt: float
-    refusals: str  # "drop", "mismatch" or "returned"
+    rejections: str  # "drop", "mismatch" or "returned"
     initial: int | None
 
 
-def random_shape(random: Random, cas: bool, refusals: str) -> Shape:
+def random_shape(random: Random, cas: bool, rejections: str) -> Shape:
     """A shape such that about a third of the histories are broken."""
     return Shape(
         operations=random.choice((2, 3, 4, 5, 5, 6, 6, 7)),
@@ -38,7 +38,7 @@ def random_shape(random: Random, cas: bool, refusals: str) -> Shape:
         cas=random.choice((0.2, 0.4)) if cas else 0.0,
         lies=random.choice((0.0, 0.1, 0.3)),
         doubt=random.choice((0.0, 0.2, 0.4)),
-        refusals=refusals,
+        rejections=rejections,
         initial=None,
     )
 
@@ -83,7 +83,7 @@ class _RegisterSimulation:
             self.state = op.value
             return op.ok()
         if seen != op.value[0]:
-            if self.shape.refusals == "returned":
+            if self.shape.rejections == "returned":
                 return op.fail("mismatch", [*op.value, seen])
             return op.fail("mismatch", op.value)
         self.state = op.value[1]

@@ -1,4 +1,4 @@
-"""Corrupts certificates. A verifier must refuse the result unless the change is harmless.
+"""Corrupts certificates. A verifier must reject the result unless the change is harmless.
 
 spoiled(random, certificate, events, words)
 """

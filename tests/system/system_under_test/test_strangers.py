@@ -17,22 +17,22 @@ from splitbrain.interfaces.protocols import Cluster
 class Stranger(Observer):
     """Tries to log in to n1 as the superuser, once the cluster serves."""
 
-    refusal = ""
+    rejection = ""
 
     def on_cluster(self, cluster: Cluster) -> None:
         host, port = cluster.address("n1")
         try:
             psycopg.connect(host=host, port=port, user="postgres", password="postgres").close()
         except psycopg.OperationalError as error:
-            self.refusal = str(error)
+            self.rejection = str(error)
 
 
 @pytest.mark.docker
-def test_postgres_refuses_a_stranger_and_its_run_keeps_no_password(tmp_path: Path) -> None:
+def test_postgres_rejects_a_stranger_and_its_run_keeps_no_password(tmp_path: Path) -> None:
     stranger = Stranger()
     test = resolve({"system": "postgres", "nodes": 2, "nemesis": [], "time_limit_s": 1})
     finished = execute(test, tmp_path, [stranger])
-    assert "password authentication failed" in stranger.refusal
+    assert "password authentication failed" in stranger.rejection
     finished.assert_no_violation()
     files = [path for path in tmp_path.rglob("*") if path.is_file()]
     assert [path for path in files if OUR_PREFIX.encode() in path.read_bytes()] == []

@@ -120,7 +120,7 @@ def parse_attributes(data: bytes) -> dict[int, bytes]:
 
 
 def bind(queue: int) -> socket.socket:
-    """Open a netlink socket that receives the queue's packets; raises OSError if the kernel refuses."""
+    """Open a netlink socket that receives the queue's packets; raises OSError if the kernel rejects."""
     netlink = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
     netlink.bind((0, 0))
     with contextlib.suppress(OSError):

@@ -1,4 +1,4 @@
-"""The verifier refuses certificates that are wrong in any one way."""
+"""The verifier rejects certificates that are wrong in any one way."""
 
 from __future__ import annotations
 
@@ -66,12 +66,12 @@ def test_a_legal_order_is_confirmed_with_or_without_indeterminate_operations(ord
         ([1, 4, 0, 8, 99], "cannot have happened"),
     ],
 )
-def test_an_order_that_is_wrong_is_refused(order: list[int] | None, problem: str) -> None:
+def test_an_order_that_is_wrong_is_rejected(order: list[int] | None, problem: str) -> None:
     [message] = verify_order(order)
     assert problem in message
 
 
-def test_an_order_against_real_time_is_refused() -> None:
+def test_an_order_against_real_time_is_rejected() -> None:
     history = history_of(
         [(0, "invoke", "write", 1), (0, "ok", "write", 1), (1, "invoke", "write", 2), (1, "ok", "write", 2)]
     )
@@ -80,7 +80,7 @@ def test_an_order_against_real_time_is_refused() -> None:
     assert message.endswith("puts operation 2 before one that had ended at event 1.")
 
 
-def test_an_order_of_a_key_that_is_not_there_is_refused() -> None:
+def test_an_order_of_a_key_that_is_not_there_is_rejected() -> None:
     entries = [{"key": None, "order": [1, 0, 8]}, {"key": "x", "order": []}]
     [message] = verify(VALID, Verdict("linearizability", "valid", certificate={"keys": entries}))
     assert "the history has no key" in message
@@ -90,7 +90,7 @@ def test_an_unknown_verdict_needs_no_certificate() -> None:
     assert verify_order(None, "unknown") == []
 
 
-def test_an_invalid_verdict_without_an_anomaly_is_refused() -> None:
+def test_an_invalid_verdict_without_an_anomaly_is_rejected() -> None:
     assert verify_order(None, "invalid") == ["it shows no anomaly."]
 
 
@@ -109,7 +109,7 @@ def test_an_invalid_verdict_without_an_anomaly_is_refused() -> None:
         ("unwritten-value", [6]),
     ],
 )
-def test_an_anomaly_in_a_valid_history_is_refused(rule: str, ops: list[int | None]) -> None:
+def test_an_anomaly_in_a_valid_history_is_rejected(rule: str, ops: list[int | None]) -> None:
     witness = tuple(index for index in ops if index is not None)
     anomaly = Anomaly(
         name="x",
@@ -124,7 +124,7 @@ def test_an_anomaly_in_a_valid_history_is_refused(rule: str, ops: list[int | Non
 
 
 @pytest.mark.parametrize(("since", "until"), [(0, 9), (1, 9), (8, 9), (0, 3)])
-def test_a_search_witness_in_a_valid_history_is_refused(since: int, until: int) -> None:
+def test_a_search_witness_in_a_valid_history_is_rejected(since: int, until: int) -> None:
     certificate = {"ops": [8], "since": since, "until": until}
     anomaly = Anomaly(
         name="x", guarantee="linearizability", sentence="x", ops=(8,), culprit=8, rule="search", certificate=certificate
@@ -144,7 +144,7 @@ def check_random_history(seed: int) -> tuple[History, Verdict]:
 
 
 def test_no_proof_holds_once_its_operations_are_indeterminate() -> None:
-    """Without responses there is no evidence, so the verifier must refuse the proof."""
+    """Without responses there is no evidence, so the verifier must reject the proof."""
     weakened = 0
     for seed in range(20):
         history, verdict = check_random_history(seed)

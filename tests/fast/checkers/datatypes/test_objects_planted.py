@@ -478,7 +478,7 @@ def test_the_twin_of_a_planted_mistake_is_valid(name):
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_the_verifier_refuses_the_anomaly_on_the_twin(name):
+def test_the_verifier_rejects_the_anomaly_on_the_twin(name):
     case = PLANTED[name]
     history, twin = build_histories(name)
     anomalies = check(case.checker, history).anomalies
@@ -487,13 +487,13 @@ def test_the_verifier_refuses_the_anomaly_on_the_twin(name):
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_the_verifier_refuses_to_call_a_planted_mistake_valid(name):
+def test_the_verifier_rejects_to_call_a_planted_mistake_valid(name):
     history, twin = build_histories(name)
     assert verify(history, check(PLANTED[name].checker, twin)) != []
 
 
 @pytest.mark.parametrize("checker", [LinearizableCounter(), ExactlyOnce(), FencedLock(), AppendOnly(), SetFull()])
-def test_the_verifier_refuses_empty_and_malformed_certificates(checker):
+def test_the_verifier_rejects_empty_and_malformed_certificates(checker):
     history = history_of([increment(0, 1), enqueue(0, 1), acquire(0, 1), append(0, 1), add(0, 1)])
     assert verify(history, Verdict(checker.info.name, "invalid")) != []
     for rule in ("counter-order", "queue-lost", "lock-order", "grown-missing"):
@@ -515,7 +515,7 @@ def test_the_verifier_refuses_empty_and_malformed_certificates(checker):
 
 
 @pytest.mark.parametrize("name", ["counted twice", "append lost", "free between two"])
-def test_the_verifier_refuses_an_order_against_real_time(name):
+def test_the_verifier_rejects_an_order_against_real_time(name):
     _, twin = build_histories(name)
     verdict = check(PLANTED[name].checker, twin)
     certificate = msgspec.json.decode(msgspec.json.encode(verdict.certificate))

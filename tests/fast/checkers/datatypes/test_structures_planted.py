@@ -208,7 +208,7 @@ VIOLATIONS = {
         [(0, "acquire", None, None), (0, "release", None, None), (1, "acquire", None, ("fail", "held"))],
         "refused-a-free-lock",
         3,
-        "p1 was refused the lock because it was held, but no client can have held it.",
+        "p1 was rejected the lock because it was held, but no client can have held it.",
     ),
     "an add lost": (
         "counter",
@@ -327,7 +327,7 @@ def test_a_lock_that_is_held_at_first_must_be_released_first():
     assert check("mutex", [(0, "acquire", None, None)], initial=True).answer == "invalid"
 
 
-def test_the_verifier_refuses_an_incomplete_or_wrong_order():
+def test_the_verifier_rejects_an_incomplete_or_wrong_order():
     history = history_of([enqueue(0, 1), dequeue(1, 1)])
     verdict = Linearizability("queue").check(history, Budget(10))
     for order in ([0], [2, 0], [0, 0, 2], [0, 2, 4], [0, 1]):

@@ -277,7 +277,7 @@ def test_a_hundred_lost_writes_are_reported_and_all_are_counted():
 
 
 @pytest.mark.parametrize("by", ["versions", "real-time"])
-def test_the_verifier_refuses_a_false_loss(by):
+def test_the_verifier_rejects_a_false_loss(by):
     script = Script()
     first = script.write(1, 12, (1, 4))
     write = script.write(4, 17, (1, 9))
@@ -298,7 +298,7 @@ def test_the_verifier_refuses_a_false_loss(by):
     assert "is not an acknowledged write" in problems(write=indeterminate, final=final, by=by)[0]
 
 
-def test_the_verifier_refuses_a_valid_verdict_that_its_final_read_does_not_support():
+def test_the_verifier_rejects_a_valid_verdict_that_its_final_read_does_not_support():
     script = Script()
     script.write(1, 12, (1, 4))
     script.write(4, 17, (1, 9))

@@ -40,7 +40,7 @@ STORE = Object(initial="", ask=ask, do=do, lies=lie, reads=("get",))
 
 
 def check(events, header):
-    """Return the verified answer. For the oracle a refusal is a result, and in a history it is a failure."""
+    """Return the verified answer. For the oracle a rejection is a result, and in a history it is a failure."""
     ops = [op.fail("mismatch", value=None) if op.value == REFUSED else op for op in events]
     history = History(header, [msgspec.structs.replace(op, index=index) for index, op in enumerate(ops)])
     verdict = Linearizability().check(history, Budget(600))

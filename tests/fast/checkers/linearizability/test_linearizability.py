@@ -11,6 +11,6 @@ from tests.support.torture import Seeds, sample
 
 
 @sample(12)
-@pytest.mark.parametrize(("model", "refusals", "initial"), KINDS)
-def test_verdicts_match_brute_force(model: str, refusals: Any, initial: Any, seeds: Seeds) -> None:
-    compare_registers(model, refusals, initial, seeds)
+@pytest.mark.parametrize(("model", "rejections", "initial"), KINDS)
+def test_verdicts_match_brute_force(model: str, rejections: Any, initial: Any, seeds: Seeds) -> None:
+    compare_registers(model, rejections, initial, seeds)

@@ -25,7 +25,7 @@ from tests.support.oracle.registers import Shape, interleaved, random_events, ra
 from tests.support.register_cases import cases, registers, run_to_end
 
 # The values of the header field `fail_cas`, which says what a failed compare-and-set means.
-REFUSALS = ("drop", "returned", "mismatch")
+REJECTIONS = ("drop", "returned", "mismatch")
 
 
 def is_legal(register: RegisterSteps, order: list[int]) -> bool:
@@ -48,9 +48,9 @@ def agrees(register: RegisterSteps, expected: bool, answer: Any) -> bool:
     return not expected and isinstance(answer, Dead | RegisterRefutation)
 
 
-@pytest.mark.parametrize("refusals", REFUSALS)
-def test_depth_first_search_agrees_with_brute_force(refusals: str) -> None:
-    for register, expected in cases(refusals):
+@pytest.mark.parametrize("rejections", REJECTIONS)
+def test_depth_first_search_agrees_with_brute_force(rejections: str) -> None:
+    for register, expected in cases(rejections):
         assert agrees(register, expected, run_to_end(search_depth_first(register.steps)))
 
 
@@ -69,12 +69,12 @@ def test_a_hasty_search_is_right_whenever_it_answers_and_seldom_gives_up_where_t
 
 
 @pytest.mark.parametrize("hasty", [False, True])
-@pytest.mark.parametrize("refusals", REFUSALS)
+@pytest.mark.parametrize("rejections", REJECTIONS)
 def test_a_search_that_counts_visits_from_the_start_agrees_with_brute_force(
-    refusals: str, hasty: bool, monkeypatch: pytest.MonkeyPatch
+    rejections: str, hasty: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     prunings = count_visits_from_the_start(monkeypatch)
-    for register, expected in cases(refusals):
+    for register, expected in cases(rejections):
         answer = run_to_end(search_depth_first(register.steps, hasty))
         if answer is None:
             assert hasty
@@ -93,7 +93,7 @@ def draw_longer_registers(seed: int) -> list[RegisterSteps]:
         cas=0.5,
         lies=random.choice((0.0, 0.05)),
         doubt=0.02,
-        refusals="drop",
+        rejections="drop",
         initial=0,
     )
     events = interleaved(random, [random_events(random, shape, 0)])
@@ -153,9 +153,9 @@ def count_visits_from_the_start(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
     return prunings
 
 
-@pytest.mark.parametrize("refusals", REFUSALS)
-def test_the_frontier_agrees_with_brute_force(refusals: str) -> None:
-    for register, expected in cases(refusals):
+@pytest.mark.parametrize("rejections", REJECTIONS)
+def test_the_frontier_agrees_with_brute_force(rejections: str) -> None:
+    for register, expected in cases(rejections):
         assert agrees(register, expected, run_to_end(search_frontier(register.steps)))
 
 
@@ -232,7 +232,7 @@ def make_long_history(timeout_rate: float) -> RegisterSteps:
     random = Random(3)
     random_shape(random, True, "drop")  # Only its draws matter: they decide which history follows.
     shape = Shape(
-        operations=300, processes=8, values=3, cas=0.3, lies=0.0, doubt=timeout_rate, refusals="drop", initial=None
+        operations=300, processes=8, values=3, cas=0.3, lies=0.0, doubt=timeout_rate, rejections="drop", initial=None
     )
     events = []
     for op in random_events(random, shape, None):

@@ -225,27 +225,27 @@ def refused(value: list[Any], error: str = "mismatch") -> list[Line]:
     return [(5, "invoke", "cas", value[:2]), (5, "fail", "cas", value, error)]
 
 
-def test_the_header_defines_the_meaning_of_a_refusal() -> None:
+def test_the_header_defines_the_meaning_of_a_rejection() -> None:
     lines = operation(0, "write", 1) + refused([1, 2])
     assert check(lines, fail_cas="drop").answer == "valid"
     assert check(lines, fail_cas="mismatch").answer == "invalid"
     assert check(lines, fail_cas="returned").answer == "invalid"
 
 
-def test_a_refusal_for_another_reason_is_ignored() -> None:
+def test_a_rejection_for_another_reason_is_ignored() -> None:
     assert check(operation(0, "write", 1) + refused([1, 2], "not-leader: n2"), fail_cas="mismatch").answer == "valid"
 
 
-def test_a_refusal_that_returns_the_state_is_a_read() -> None:
+def test_a_rejection_that_returns_the_state_is_a_read() -> None:
     assert check(operation(0, "write", 1) + refused([7, 2, 1])).answer == "valid"
     anomaly = only_anomaly(operation(0, "write", 1) + operation(0, "write", 3) + refused([7, 2, 1]))
     assert anomaly.name == "stale-read"
     assert anomaly.sentence.startswith("p5 found 1 after p0 had written 3")
 
 
-def test_a_refusal_that_returns_the_expected_state_is_a_violation() -> None:
+def test_a_rejection_that_returns_the_expected_state_is_a_violation() -> None:
     anomaly = only_anomaly(operation(0, "write", 1) + refused([1, 2, 1]))
-    assert anomaly.sentence == "p5 was refused a change from 1, but the answer was 1."
+    assert anomaly.sentence == "p5 was rejected a change from 1, but the answer was 1."
 
 
 # ── other models, and what is not a register ─────────────────────────────────────────────────────────────────────────
@@ -258,7 +258,7 @@ def test_a_mutex_is_held_by_one_at_a_time() -> None:
     assert anomaly.sentence.startswith("p0 and p1 both acquired the lock")
 
 
-def test_an_operation_that_the_model_lacks_is_refused() -> None:
+def test_an_operation_that_the_model_lacks_is_rejected() -> None:
     with pytest.raises(HistoryError, match="Event 0 asks for 'append'; the model register has read, write, cas"):
         check(operation(0, "append", 1), model="register")
     with pytest.raises(HistoryError, match=r"Event 0: a cas wants \[old, new\], found 3"):

@@ -110,7 +110,7 @@ def test_many_random_reads_are_checked_as_the_definition_says():
     assert 500 < violations < 2990
 
 
-def test_the_verifier_refuses_false_claims():
+def test_the_verifier_rejects_false_claims():
     script = Script()
     write = script.write(1, 5, (1, 4))
     honest = read(script, 5, (1, 4), (1, 9), token=(1, 9))

@@ -129,7 +129,7 @@ def test_nothing_to_measure_is_unknown():
     assert check(script).answer == "unknown"
 
 
-def test_the_verifier_refuses_wrong_figures():
+def test_the_verifier_rejects_wrong_figures():
     script = script_with_lag()
     history = script.history()
     valid = Staleness().check(history, Budget(10))

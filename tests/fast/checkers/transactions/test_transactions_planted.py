@@ -385,13 +385,13 @@ def make_twin(name):
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_the_verifier_refuses_the_anomaly_on_the_twin(name):
+def test_the_verifier_rejects_the_anomaly_on_the_twin(name):
     for anomaly in check(history_of(PLANTED[name].counterexample)).anomalies:
         assert verify(history_of(make_twin(name)), Verdict("transactions", "invalid", anomalies=(anomaly,))) != []
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_the_verifier_refuses_to_call_a_planted_mistake_valid(name):
+def test_the_verifier_rejects_to_call_a_planted_mistake_valid(name):
     verdict_on_twin = check(history_of(make_twin(name)))
     assert verify(history_of(PLANTED[name].counterexample), verdict_on_twin) != []
 
@@ -405,7 +405,7 @@ def test_a_history_that_breaks_a_level_breaks_all_stronger_ones(name):
             assert check(history, stronger.name).answer == "invalid", stronger
 
 
-def test_the_verifier_refuses_empty_and_malformed_certificates():
+def test_the_verifier_rejects_empty_and_malformed_certificates():
     history = history_of(["0 x+1"])
     assert verify(history, Verdict("transactions", "invalid")) != []
     malformed = Anomaly(
@@ -437,7 +437,7 @@ CERTIFIED_COUNTEREXAMPLES = {
 
 
 @pytest.mark.parametrize("part", CERTIFIED_COUNTEREXAMPLES)
-def test_the_verifier_refuses_a_reversed_order(part):
+def test_the_verifier_rejects_a_reversed_order(part):
     counterexample, level = CERTIFIED_COUNTEREXAMPLES[part]
     history = history_of(counterexample)
     verdict = check(history, level)
@@ -508,7 +508,7 @@ def test_every_synonym_and_every_suggested_weaker_level_can_be_checked():
         assert check(history_of(["0 x+1"]), name).answer == "valid"
 
 
-def test_a_level_of_elle_that_cannot_be_decided_is_refused_with_the_next_weaker_one():
+def test_a_level_of_elle_that_cannot_be_decided_is_rejected_with_the_next_weaker_one():
     with pytest.raises(UsageError, match="cannot decide the isolation level cursor-stability; it implies read-comm"):
         Transactions("cursor-stability").check(history_of(["0 x+1"]), Budget(1))
 
@@ -567,7 +567,7 @@ def test_the_verdict_is_unknown_if_the_budget_is_spent():
     assert "time ran out" in verdict.reason
 
 
-def test_an_unknown_level_is_refused_with_a_list_of_the_known_ones():
+def test_an_unknown_level_is_rejected_with_a_list_of_the_known_ones():
     with pytest.raises(UsageError, match="read-committed, strong-session-read-committed"):
         Transactions("best").check(history_of(["0 x+1"]), Budget(1))
 

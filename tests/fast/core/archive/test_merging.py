@@ -67,7 +67,7 @@ def test_an_artefact_reaches_nothing_outside_of_the_store(tmp_path: Path) -> Non
     assert not (tmp_path / "store" / record.run / "report.html").exists()
 
 
-def test_a_nightly_without_runs_is_refused(tmp_path: Path) -> None:
+def test_a_nightly_without_runs_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match="no checked run"):
         merge_nightly(tmp_path / "store", [tmp_path / "jobs" / "*"])
 

@@ -84,7 +84,7 @@ def test_an_index_from_elsewhere_cannot_name_other_directories(store: Path) -> N
 
 
 @pytest.mark.parametrize("text", ["", "0", "-1", "30 days", "1.5GB", "GB", "5kb"])
-def test_an_invalid_limit_is_refused(text: str) -> None:
+def test_an_invalid_limit_is_rejected(text: str) -> None:
     with pytest.raises(argparse.ArgumentTypeError):
         parse_limit(text)
 

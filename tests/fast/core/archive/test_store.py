@@ -44,7 +44,7 @@ def test_a_write_error_names_the_file(tmp_path):
         run.write("report.html", b"x")
 
 
-def test_a_directory_that_is_not_a_run_is_refused(tmp_path):
+def test_a_directory_that_is_not_a_run_is_rejected(tmp_path):
     with pytest.raises(UsageError, match="not a run directory"):
         open_run(tmp_path)
 

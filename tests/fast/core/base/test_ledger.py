@@ -154,7 +154,7 @@ def test_no_directory_is_created_if_its_entry_does_not_fit_on_the_disk(tmp_path:
     assert list((tmp_path / "tmp").iterdir()) == []
 
 
-def test_a_safe_place_is_found_or_the_run_refuses(
+def test_a_safe_place_is_found_or_the_run_rejects(
     tmp_path: Path, ledgers: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The state directory, and then the temporary directory too, already exists with unsafe permissions."""

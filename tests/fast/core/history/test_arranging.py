@@ -96,7 +96,7 @@ def test_in_a_keyed_history_every_value_needs_a_key(tmp_path, odd):
         read(tmp_path, event(0, "invoke", value=[2, None]), odd)
 
 
-def test_an_answer_about_another_key_is_refused(tmp_path):
+def test_an_answer_about_another_key_is_rejected(tmp_path):
     with pytest.raises(HistoryError, match=r"line 2: the value must be \[key, value\]"):
         read(tmp_path, event(0, "invoke", value=[2, None]), event(0, "ok", value=[3, 1]))
 
@@ -130,7 +130,7 @@ def test_an_added_invocation_directly_follows_the_previous_operation_of_its_proc
     ]  # fmt: skip
 
 
-def test_in_any_other_file_a_completion_without_an_invocation_is_refused(tmp_path):
+def test_in_any_other_file_a_completion_without_an_invocation_is_rejected(tmp_path):
     with pytest.raises(HistoryError, match="line 3: process 1 completes read that it never invoked"):
         read(tmp_path, *WRITE, event(1, "ok"))
 

@@ -165,7 +165,7 @@ BROKEN = [
 
 
 @pytest.mark.parametrize(("line", "problem"), BROKEN)
-def test_a_broken_line_of_a_long_file_is_refused_in_the_same_words(tmp_path: Path, line: str, problem: str) -> None:
+def test_a_broken_line_of_a_long_file_is_rejected_in_the_same_words(tmp_path: Path, line: str, problem: str) -> None:
     good = '{"index":0,"process":1,"type":"invoke","f":"read","value":null}'
     path = tmp_path / "history.jsonl"
     path.write_text("\n".join(['{"splitbrain":1,"model":"register"}', good, line, ""]))
@@ -234,7 +234,7 @@ def test_doubtful_input_is_left_to_the_plain_reader(tmp_path: Path, lines: Any, 
     assert columnar.read_columns(path, 0, Header(1, "cas-register")) is not None
 
 
-def test_events_of_a_file_that_has_changed_are_refused(tmp_path: Path) -> None:
+def test_events_of_a_file_that_has_changed_are_rejected(tmp_path: Path) -> None:
     path = write_history(tmp_path / "history.jsonl", random_events(Random(1), [1, 2], [None], 100))
     history = read_history(path)
     path.write_text(path.read_text() + "\n")

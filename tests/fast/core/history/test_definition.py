@@ -72,7 +72,7 @@ MALFORMED_EVENTS = [
 
 
 @pytest.mark.parametrize(("model", "events", "problem"), MALFORMED_EVENTS)
-def test_an_event_that_lacks_what_its_operation_needs_is_refused_with_its_line(tmp_path, model, events, problem):
+def test_an_event_that_lacks_what_its_operation_needs_is_rejected_with_its_line(tmp_path, model, events, problem):
     with pytest.raises(HistoryError) as caught:
         read(tmp_path, *events, model=model)
     assert f"history.jsonl, line {1 + len(events)}: " in str(caught.value)
@@ -87,7 +87,7 @@ def test_an_event_that_lacks_what_its_operation_needs_is_refused_with_its_line(t
         ({"model": "transactions", "level": ["x", "y"]}, "there is no isolation level 'x'"),
     ],
 )
-def test_an_invalid_header_is_refused(tmp_path, header, problem):
+def test_an_invalid_header_is_rejected(tmp_path, header, problem):
     with pytest.raises(HistoryError) as caught:
         read(tmp_path, event("invoke", "push", 1), **header)
     assert "history.jsonl, line 1: " in str(caught.value)

@@ -48,7 +48,7 @@ def test_a_drain_may_miss_a_concurrent_enqueue() -> None:
     assert check_queue((1, "invoke", "drain", None), *ENQUEUE, (1, "ok", "drain", [1])) == "valid"
 
 
-def test_a_drain_without_a_list_is_refused() -> None:
+def test_a_drain_without_a_list_is_rejected() -> None:
     for value in (3, [None]):
         with pytest.raises(HistoryError, match="a drain took"):
             check_queue(*ENQUEUE, (1, "invoke", "drain", None), (1, "ok", "drain", value))

@@ -111,7 +111,7 @@ def test_files_of_others_may_be_compressed(name: str, tmp_path: Path) -> None:
         assert len(read_history(tmp_path).events) == 2
 
 
-def test_damaged_data_is_refused_in_one_sentence(run: Run) -> None:
+def test_damaged_data_is_rejected_in_one_sentence(run: Run) -> None:
     run.pack_history()
     content = run.history_path.read_bytes()
     run.history_path.write_bytes(content[: len(content) // 2])

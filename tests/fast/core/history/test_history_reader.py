@@ -60,7 +60,7 @@ def test_a_last_line_without_newline_is_whole_if_it_is_json(tmp_path):
     assert history.truncated == ""
 
 
-def test_a_broken_line_in_the_middle_refuses_the_file(tmp_path):
+def test_a_broken_line_in_the_middle_rejects_the_file(tmp_path):
     message = error_for(tmp_path, HEADER + encode_line(READ)[:-9] + b"\n" + encode_line(DONE))
     assert message.startswith("history.jsonl, line 2: this is not JSON")
 
@@ -110,7 +110,7 @@ def test_a_json_array_is_a_history_with_or_without_header(tmp_path):
         assert list(read_history(write_file(tmp_path, content)).events) == [READ, DONE]
 
 
-def test_a_json_array_that_is_cut_off_is_refused_with_its_line(tmp_path):
+def test_a_json_array_that_is_cut_off_is_rejected_with_its_line(tmp_path):
     assert "line 2: this is not a whole JSON array" in error_for(
         tmp_path, b"[" + encode_line(READ) + b",{", "history.json"
     )

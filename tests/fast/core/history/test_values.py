@@ -31,7 +31,7 @@ def test_indexing_and_iterating_agree():
     assert [values[code] for code in range(len(values))] == singly
 
 
-def test_a_code_out_of_range_is_refused():
+def test_a_code_out_of_range_is_rejected():
     values, _ = make_values()
     with pytest.raises(IndexError):
         values[len(values)]

@@ -69,7 +69,7 @@ def test_recording_changes_no_draw_and_replays_under_any_seed():
     assert draw_at(again, clock, [4]) == draw_at(MomentRandom(99, clock, {}), clock, [4])
 
 
-def test_recorded_draws_round_trip_through_text_and_malformed_text_is_refused():
+def test_recorded_draws_round_trip_through_text_and_malformed_text_is_rejected():
     memory = {"network/n1>n2": {(5, 0): 255, (5, 1): 0, (70, 0): 1 << 52}, "node/n1": {(9, 0): 7}}
     text = format_memory(memory)
     assert text == "network/n1>n2@5.0=ff 5.1=0 70.0=10000000000000 node/n1@9.0=7"

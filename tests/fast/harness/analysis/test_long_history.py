@@ -98,7 +98,7 @@ def test_verify_none_is_obeyed(path, capsys):
         ('{"index":900}', "names neither its process"),
     ],
 )
-def test_a_malformed_line_is_refused_in_the_same_sentence(path, line, message, capsys):
+def test_a_malformed_line_is_rejected_in_the_same_sentence(path, line, message, capsys):
     change_lines(path, lambda lines: lines.insert(901, f"\n{line}"))
     assert main(["check", str(path), *SMALL]) == 254
     sentence = capsys.readouterr().err

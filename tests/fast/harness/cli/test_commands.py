@@ -223,7 +223,7 @@ def test_every_checker_and_model_is_described_in_words_of_its_own():
 
 
 @pytest.mark.parametrize("model", MODELS)
-def test_an_operation_that_the_model_lacks_is_refused(model, tmp_path, capsys):
+def test_an_operation_that_the_model_lacks_is_rejected(model, tmp_path, capsys):
     operations = """{"process":0,"type":"invoke","f":"frobnicate","value":1}
 {"process":0,"type":"ok","f":"frobnicate","value":1}
 """
@@ -277,7 +277,7 @@ def test_the_definition_of_session_guarantees_is_an_option_and_appears_in_the_ve
 
 
 @pytest.mark.parametrize("options", ["odd", "weak,convergent", "per-key,real-time,weak"])
-def test_a_definition_of_session_guarantees_that_makes_no_sense_is_refused(options, tmp_path, capsys):
+def test_a_definition_of_session_guarantees_that_makes_no_sense_is_rejected(options, tmp_path, capsys):
     assert main(["check", str(save(tmp_path, GOOD)), "--sessions", options]) == 254
     assert "--sessions must be one of real-time, convergent, weak, and per-key" in capsys.readouterr().err
 
@@ -338,7 +338,7 @@ def test_fields_of_a_value_have_no_order(model, write, read, tmp_path):
         ("table.csv", "process,type\n0,invoke\n", "line 1: found process,type 0,invoke"),
     ],
 )
-def test_a_malformed_file_is_refused_in_one_sentence(name, text, message, tmp_path, capsys):
+def test_a_malformed_file_is_rejected_in_one_sentence(name, text, message, tmp_path, capsys):
     file = tmp_path / name
     file.write_bytes(text.encode("latin-1"))
     assert main(["check", str(file), "--model", "register"]) == 254
@@ -347,7 +347,7 @@ def test_a_malformed_file_is_refused_in_one_sentence(name, text, message, tmp_pa
     assert err.count("\n") == 1
 
 
-def test_drains_count_for_delivery_and_are_refused_for_order(tmp_path, capsys):
+def test_drains_count_for_delivery_and_are_rejected_for_order(tmp_path, capsys):
     text = format_sequential([(0, "enqueue", 1, 1), (0, "enqueue", 2, 2), (0, "drain", None, [2, 1])])
     file = save(tmp_path, text)
     assert main(["check", file]) == 0
@@ -405,7 +405,7 @@ def test_convert_writes_to_where_a_link_leads(tmp_path):
 
 
 @pytest.mark.parametrize("written", [r'"\ud800"', r'[:a "\ud800"]', r"\ud800"])
-def test_a_lone_surrogate_in_edn_is_refused_with_its_line(written, tmp_path, capsys):
+def test_a_lone_surrogate_in_edn_is_rejected_with_its_line(written, tmp_path, capsys):
     text = (
         "{:type :invoke, :f :read, :process 0}\n{:type :ok, :f :read, :value 1, :process 0, :error " + written + "}\n"
     )
@@ -422,6 +422,6 @@ def test_a_lone_surrogate_in_edn_is_refused_with_its_line(written, tmp_path, cap
         (("--rate", "1e12"), "must be a number below 1,000,000,000"),
     ],
 )
-def test_a_number_that_is_too_large_is_refused_with_its_limit(options, message, capsys):
+def test_a_number_that_is_too_large_is_rejected_with_its_limit(options, message, capsys):
     assert main(["run", "--dry-run", *options]) == 254
     assert message in capsys.readouterr().err

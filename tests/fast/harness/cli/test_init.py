@@ -169,7 +169,7 @@ def test_a_client_program_is_added_to_a_plan_that_exists(capsys: Output) -> None
         ("notes", "", ["--workload", "regster"], "register"),
     ],
 )
-def test_a_refusal_changes_no_file(file: str, text: str, words: list[str], message: str, capsys: Output) -> None:
+def test_a_rejection_changes_no_file(file: str, text: str, words: list[str], message: str, capsys: Output) -> None:
     Path(file).write_text(text)
     assert main(["init", *words]) == 254
     assert message in " ".join(capsys.readouterr().err.split())

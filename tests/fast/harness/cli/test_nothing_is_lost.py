@@ -73,7 +73,7 @@ def test_a_full_disk_after_the_verdict_does_not_hide_it(
         "{:process 0, :type :invoke, :f :write, :value 1, :value 2}\n",
     ],
 )
-def test_a_name_that_occurs_twice_is_refused(
+def test_a_name_that_occurs_twice_is_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str, is_long: bool
 ) -> None:
     if is_long:

@@ -40,7 +40,7 @@ def test_a_part_of_a_time_may_be_zero() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "0m0s", "5x", "m", "5 m", "-3s", "0", "0s", "1m30", "1e999", "nan", "5m!"])
-def test_an_invalid_duration_is_refused_with_an_example(text: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_invalid_duration_is_rejected_with_an_example(text: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", f"--time-limit={text}"]) == 254
     complaint = capsys.readouterr().err
     assert "--time-limit" in complaint

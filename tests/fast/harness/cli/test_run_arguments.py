@@ -126,7 +126,7 @@ def test_the_repeat_command_names_the_system_first() -> None:
         ("--store plan.toml/store", "No run can be kept in plan.toml/store"),
     ],
 )
-def test_a_dry_run_refuses_what_a_run_refuses_in_the_same_sentence(words: str, advice: str, capsys: Output) -> None:
+def test_a_dry_run_rejects_what_a_run_rejects_in_the_same_sentence(words: str, advice: str, capsys: Output) -> None:
     for name in ("my_store.py", "plan.toml", "counterexample.txt"):
         Path(name).touch()
     code = main(["run", *words.split()])
@@ -149,7 +149,7 @@ def test_a_dry_run_refuses_what_a_run_refuses_in_the_same_sentence(words: str, a
         ('curl "http://{hots}:{port}"', "{host}"),
     ],
 )
-def test_a_mistyped_placeholder_is_refused(option: str, command: str, meant: str, capsys: Output) -> None:
+def test_a_mistyped_placeholder_is_rejected(option: str, command: str, meant: str, capsys: Output) -> None:
     assert main(["run", "--server", "s", "--client", "c", option, command, "--dry-run"]) == 254
     complaint = capsys.readouterr().err
     assert f"{option}: " in complaint
@@ -171,7 +171,7 @@ def test_other_braces_are_left_alone(command: str, capsys: Output) -> None:
     assert run_dry(capsys, f"--server {shlex.quote(command)} --client c --nemesis kill")["options"]["server"] == command
 
 
-def test_a_placeholder_in_the_client_is_refused(capsys: Output) -> None:
+def test_a_placeholder_in_the_client_is_rejected(capsys: Output) -> None:
     assert main(["run", "--server", "s", "--client", "c {host}", "--dry-run"]) == 254
     assert "--client: {host} is not filled in" in capsys.readouterr().err
 
@@ -192,16 +192,16 @@ def test_the_help_lists_the_placeholders_and_does_not_refer_to_itself(capsys: Ou
         ("--dry-run", "`splitbrain run --dry-run` checks a plan"),
     ],
 )
-def test_hunt_suggests_an_alternative_to_an_option_that_it_refuses(words: str, advice: str, capsys: Output) -> None:
+def test_hunt_suggests_an_alternative_to_an_option_that_it_rejects(words: str, advice: str, capsys: Output) -> None:
     assert main(["hunt", *words.split()]) == 254
     assert advice in capsys.readouterr().err
 
 
 def test_a_dry_run_without_an_engine_prints_the_plan_and_fails(capsys: Output, monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(_self: DockerEnvironment, _system: object) -> None:
+    def reject(_self: DockerEnvironment, _system: object) -> None:
         raise InfrastructureError("No engine.")
 
-    monkeypatch.setattr(DockerEnvironment, "preflight", refuse)
+    monkeypatch.setattr(DockerEnvironment, "preflight", reject)
     assert main(["run", "--on", "docker", "--dry-run"]) == 255
     printed = capsys.readouterr()
     assert json.loads(printed.out)["on"] == "docker"
@@ -290,7 +290,7 @@ def test_the_help_of_etcd_has_its_own_defaults_and_options(capsys: Output) -> No
         ("kubernetes --image official", 254, "no official image; leave out --image, or name an image.\n"),
     ],
 )
-def test_a_dry_run_names_the_image_and_refuses_what_cannot_work(
+def test_a_dry_run_names_the_image_and_rejects_what_cannot_work(
     words: str, code: int, message: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(DockerEnvironment, "preflight", lambda *_: None)

@@ -63,7 +63,7 @@ def test_no_checker_accuses_a_correct_history(model, operations):
     assert {name: code for name, code in codes.items() if code not in (0, 2, 254)} == {}
 
 
-def test_a_run_refuses_a_checker_of_another_model(capsys):
+def test_a_run_rejects_a_checker_of_another_model(capsys):
     assert main(["run", "--workload", "set", "--check", "monotonic-reads", "--time-limit", "1"]) == 254
     assert "monotonic-reads cannot check the model set" in capsys.readouterr().err
 
@@ -93,7 +93,7 @@ def test_the_levels_of_registers_are_not_checked_on_a_set():
 
 
 @pytest.mark.parametrize("page", [FILE, "link.html", "missing/page.html"])
-def test_a_page_in_a_bad_place_is_refused_and_the_history_stays(page):
+def test_a_page_in_a_bad_place_is_rejected_and_the_history_stays(page):
     save("register", "0 write 1")
     before = Path(FILE).read_text()
     Path("link.html").symlink_to(FILE)

@@ -58,7 +58,7 @@ def test_a_choice_is_named_after_the_word_before_it():
         ("{choose:1,2->3}", "'3' is none of the values"),
     ],
 )
-def test_a_malformed_choice_is_refused(choice, message):
+def test_a_malformed_choice_is_rejected(choice, message):
     with pytest.raises(PlanError, match=message):
         make_plan(f"db {choice}")
 

@@ -73,7 +73,7 @@ def test_a_url_has_a_login_from_variables_and_several_hosts(monkeypatch) -> None
         ("https://db?verify=false", "no parameter"),
     ],
 )
-def test_a_wrong_url_is_refused(url: str, message: str) -> None:
+def test_a_wrong_url_is_rejected(url: str, message: str) -> None:
     with pytest.raises(PlanError, match=message):
         resolve({"options": {"client": url}})
 

@@ -1,4 +1,4 @@
-"""A plan's HTTP requests are read as their page says, and a mistake in one is refused before anything starts."""
+"""A plan's HTTP requests are read as their page says, and a mistake in one is rejected before anything starts."""
 
 from __future__ import annotations
 
@@ -79,20 +79,20 @@ def test_the_workload_follows_from_the_requests(options: dict[str, str], workloa
         (READ | WRITE | {"http_headers": "Key: ${NO_SUCH_VARIABLE}"}, "register", "no variable"),
     ],
 )
-def test_a_mistake_is_refused(options: dict[str, str], workload: str, message: str) -> None:
+def test_a_mistake_is_rejected(options: dict[str, str], workload: str, message: str) -> None:
     with pytest.raises(PlanError, match=message):
         resolve(plan_with(options, workload=workload))
 
 
-def test_a_variable_with_a_line_break_is_refused_and_not_shown(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_variable_with_a_line_break_is_rejected_and_not_shown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("A", "hunter2\r")
-    with pytest.raises(PlanError, match="variable A has a line break") as refusal:
+    with pytest.raises(PlanError, match="variable A has a line break") as rejection:
         parse_api({**READ, **WRITE, "http_headers": "X-Login: ${A}"})
-    assert "hunter2" not in str(refusal.value)
+    assert "hunter2" not in str(rejection.value)
 
 
 @pytest.mark.parametrize("guarantee", ["eventual", "durability"])
-def test_a_list_whose_reads_may_lag_is_refused_with_advice_that_works(guarantee: str) -> None:
+def test_a_list_whose_reads_may_lag_is_rejected_with_advice_that_works(guarantee: str) -> None:
     request = "POST /items/{key} {value}"
     with pytest.raises(PlanError, match="as --http-add, with --check eventual"):
         resolve(plan_with(READ | {"http_append": request}, guarantees=(guarantee,)))

@@ -51,7 +51,7 @@ def test_each_method_lacks_what_it_cannot_do() -> None:
 
 
 @pytest.mark.usefixtures("arm_engine")
-def test_a_product_in_go_is_refused_clock_faults_and_its_default_run_says_that_it_has_none() -> None:
+def test_a_product_in_go_is_rejected_clock_faults_and_its_default_run_says_that_it_has_none() -> None:
     with pytest.raises(PlanError, match="cannot inject clock-skew: libfaketime cannot reach the server, because etcd"):
         resolve({"system": "etcd", "nemesis": ("clock-skew",)})
     test = resolve({"system": "etcd"})
@@ -75,6 +75,6 @@ def test_a_default_run_leaves_out_the_clock_faults_that_would_miss_its_servers(
 
 @pytest.mark.usefixtures("missed_servers")
 @pytest.mark.parametrize("scenarios", [(), ("clock-in-partition", "partition-leader")])
-def test_clock_faults_that_were_asked_for_are_refused_if_they_would_miss(scenarios: tuple, tmp_path: Path) -> None:
+def test_clock_faults_that_were_asked_for_are_rejected_if_they_would_miss(scenarios: tuple, tmp_path: Path) -> None:
     with pytest.raises(PlanError, match=f"cannot inject clock faults: {REASON}"):
         execute(resolve({"nemesis": ("clock-skew", "partition"), "scenarios": scenarios}), tmp_path)

@@ -128,7 +128,7 @@ def test_a_missing_file_raises_file_not_found(disk, action):
 
 
 @pytest.mark.parametrize("path", ["", "/etc/passwd", "../up", "a/../../b", "a//b", "./a", "a/"])
-def test_a_path_outside_the_root_is_refused(disk, path):
+def test_a_path_outside_the_root_is_rejected(disk, path):
     for action in (
         disk.read,
         disk.remove,

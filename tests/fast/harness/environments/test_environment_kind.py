@@ -39,7 +39,7 @@ def test_a_stored_run_may_name_an_environment_that_is_not_installed(name: object
     assert not environment_traits(name).is_simulated
 
 
-def test_an_entry_point_of_another_type_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_entry_point_of_another_type_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(registry, "load", lambda group, name: print)
     with pytest.raises(PlanError, match="not an EnvironmentKind"):
         find_environment("cloud")
@@ -73,7 +73,7 @@ def test_a_broken_plug_in_does_not_affect_other_environments(broken: object, mon
     ("words", "message"),
     [(["--on", "ssh"], "does not take --run"), (["--on", "local", "--machines", "n1"], "cleans no other machines")],
 )
-def test_cleanup_refuses_options_that_it_would_ignore(words: list[str], message: str) -> None:
+def test_cleanup_rejects_options_that_it_would_ignore(words: list[str], message: str) -> None:
     with pytest.raises(UsageError, match=message):
         cleanup.main([*words, "--run", "run-7"])
 

@@ -40,7 +40,7 @@ def test_a_run_takes_the_next_subnet_that_is_not_routed(routes: list[str], subne
     assert str(namespaces.choose_subnet([IPv4Network(route) for route in routes], start=5)) == subnet
 
 
-def test_a_run_is_refused_if_every_range_is_routed() -> None:
+def test_a_run_is_rejected_if_every_range_is_routed() -> None:
     with pytest.raises(InfrastructureError, match="has routes to all of"):
         namespaces.choose_subnet([IPv4Network(addresses) for addresses in namespaces.ADDRESS_RANGES], start=0)
 

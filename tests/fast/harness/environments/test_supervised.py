@@ -165,7 +165,7 @@ def test_an_unexpected_exit_is_logged_once_and_the_program_stays_down(caplog):
     assert caplog.messages == ["n1: the program store exited with code 2: bad flag"]
 
 
-def test_a_start_for_other_programs_than_the_declared_ones_is_refused():
+def test_a_start_for_other_programs_than_the_declared_ones_is_rejected():
     class Forgetful(TwoPrograms):
         async def start(self, node, cluster, options):
             return Start(["store"])

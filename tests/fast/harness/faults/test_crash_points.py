@@ -317,13 +317,13 @@ def test_maintenance_waits_until_its_server_answers(monkeypatch):
     assert runner.active is None
 
 
-def test_a_phase_that_does_not_exist_is_refused():
+def test_a_phase_that_does_not_exist_is_rejected():
     crash = PlannedFault(kind="kill", after=Trigger("sync", phase="catchup"))
     with pytest.raises(PlanError, match=r"no phase 'catchup'.*catch-up"):
         resolve({"faults": [crash]})
 
 
-def test_a_crash_point_is_refused_where_servers_cannot_be_traced():
+def test_a_crash_point_is_rejected_where_servers_cannot_be_traced():
     plan = Plan(on="ssh", faults=(AT_RENAME,))
     with pytest.raises(PlanError, match="The ssh environment has no crash points"):
         validate_faults(plan, {"processes"})

@@ -32,7 +32,7 @@ from tests.support.oracle.single_faults import SingleFaults
 
 
 class FakeStore:
-    """A system whose members are a list. With an `answer`, it refuses to remove a node and gives that reason."""
+    """A system whose members are a list. With an `answer`, it rejects to remove a node and gives that reason."""
 
     def __init__(self, answer: str | None = None) -> None:
         self.current = list(NODES)
@@ -244,14 +244,14 @@ def test_damage_never_falls_on_more_than_a_minority_of_a_run() -> None:
     assert start.value["nodes"] == [harmed]
 
 
-def test_a_server_that_refuses_its_damaged_files_does_not_void_the_fault() -> None:
-    class RefusingMachines(FakeMachines):
+def test_a_server_that_rejects_its_damaged_files_does_not_void_the_fault() -> None:
+    class RejectingMachines(FakeMachines):
         async def start(self, node: str) -> None:
             await super().start(node)
             if node in self.damaged:
                 self.states[node] = "stopped"
 
-    (start, stop), _ = run_faults(RefusingMachines(), "start-corrupt", "stop-corrupt", target="all", seed=4)
+    (start, stop), _ = run_faults(RejectingMachines(), "start-corrupt", "stop-corrupt", target="all", seed=4)
     assert start.value["proven"] is True
     assert stop.value["proven"] is True
     assert "stopped; the damage stays" in stop.value["evidence"]
@@ -340,7 +340,7 @@ def test_a_link_is_calm_when_nothing_is_lost_and_nothing_is_late() -> None:
         ("packet", set(), {}, "cannot inject packet, because it does not control net"),
     ],
 )
-def test_an_unsupported_fault_is_refused_with_the_reason(
+def test_an_unsupported_fault_is_rejected_with_the_reason(
     kind: str, offered: set[str], lacking: Any, message: str
 ) -> None:
     with pytest.raises(PlanError, match=message):

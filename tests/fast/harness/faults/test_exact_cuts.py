@@ -102,7 +102,7 @@ def test_followers_are_numbered_in_cluster_order() -> None:
     assert resolve_cuts([("follower-1", "n2")], NODES, ClusterView("n1")) == (("n2", "n2"),)
 
 
-def test_impossible_endpoints_and_followers_are_refused() -> None:
+def test_impossible_endpoints_and_followers_are_rejected() -> None:
     for name in ("leader", "lock-holder", "follower-2", "n3"):
         validate_end(name, NODES)
     for name in ("followers", "all", "follower-3", "follower-0", "n4", "n1,n2"):

@@ -239,7 +239,7 @@ def test_healing_an_inactive_fault_fails():
         (Plan(nemesis=("partition",), partition="rign"), "shape"),
     ],
 )
-def test_impossible_plans_are_refused_before_anything_starts(plan, message):
+def test_impossible_plans_are_rejected_before_anything_starts(plan, message):
     with pytest.raises(PlanError, match=message):
         validate_names(plan)
         validate_faults(plan, frozenset({"net", "processes"}))

@@ -1,4 +1,4 @@
-"""Targets that name a program, as `leader:helper` does: which are refused, and how a report describes them."""
+"""Targets that name a program, as `leader:helper` does: which are rejected, and how a report describes them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class Registers(TwoPrograms):
 
 
 @pytest.mark.parametrize(
-    ("fields", "refusal"),
+    ("fields", "rejection"),
     [
         ({"target": "leader:helpr"}, r"two-programs has no program 'helpr'\. Its programs: store, helper\.$"),
         ({"target": "leader:"}, "has no program ''"),
@@ -31,8 +31,8 @@ class Registers(TwoPrograms):
         ({"target": "all:helper", "on": "running", "options": {"addresses": "a:1"}}, "can only hit whole nodes"),
     ],
 )
-def test_a_target_that_cannot_be_hit_is_refused(fields, refusal):
-    with pytest.raises(PlanError, match=refusal):
+def test_a_target_that_cannot_be_hit_is_rejected(fields, rejection):
+    with pytest.raises(PlanError, match=rejection):
         resolve({"on": "local", "nemesis": ["kill"], **fields}, system=Registers())
 
 

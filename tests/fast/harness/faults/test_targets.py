@@ -36,7 +36,7 @@ def test_random_is_never_empty_and_varies():
     assert len(drawn) > 10
 
 
-def test_an_unknown_target_is_refused_with_the_nearest_name():
+def test_an_unknown_target_is_rejected_with_the_nearest_name():
     with pytest.raises(PlanError, match="Did you mean 'leader'"):
         validate("laeder", NODES)
     with pytest.raises(PlanError, match="n9"):

@@ -103,7 +103,7 @@ class RunCopy:
         )
 
 
-def refuse(answers):
+def reject(answers):
     for answer in answers:
         answer.update(type="fail", error="refused")
 
@@ -129,12 +129,12 @@ def let_the_limit_expire_without_a_write(copy):
     copy.remove(lambda event: event["index"] is None and event["f"] == "write")
 
 
-def refuse_all_reads(copy):
-    refuse(answer for answer in copy.answers(final=False) if answer["f"] == "read")
+def reject_all_reads(copy):
+    reject(answer for answer in copy.answers(final=False) if answer["f"] == "read")
 
 
-def refuse_everything_after_3_s(copy):
-    refuse(answer for answer in copy.answers() if answer["time"] > 3e9)
+def reject_everything_after_3_s(copy):
+    reject(answer for answer in copy.answers() if answer["time"] > 3e9)
 
 
 def remove_the_kill(copy):
@@ -167,7 +167,7 @@ def let_one_node_answer(copy):
 
 
 def keep_the_cluster_unhealthy(copy):
-    refuse(copy.answers(final=True))
+    reject(copy.answers(final=True))
     copy.observation("ready").update(ending="timed out", problem="no node leads")
     copy.remove(lambda event: event["f"] == "probe" and event["value"]["probe"] == "reads")
 
@@ -227,10 +227,10 @@ DAMAGES = {
     "_need_every_node_upgraded": ask_for_an_upgrade,
     "_need_service_with_mixed_versions": upgrade_all_nodes_at_once,
     "_note_untested_guarantees": add_a_guarantee_without_a_checker,
-    "_need_every_kind_of_operation": refuse_all_reads,
-    "_need_enough_successes": lambda copy: refuse(copy.answers()[19:]),
+    "_need_every_kind_of_operation": reject_all_reads,
+    "_need_enough_successes": lambda copy: reject(copy.answers()[19:]),
     "_need_fitting_answers": garble_an_answer,
-    "_need_service": refuse_everything_after_3_s,
+    "_need_service": reject_everything_after_3_s,
     "_need_every_kind_of_fault": remove_the_kill,
     "_need_proven_faults": lambda copy: change_all(copy.faults("start-kill"), proven=None),
     "_need_unrefuted_faults": let_a_killed_node_answer,
@@ -243,7 +243,7 @@ DAMAGES = {
     "_need_several_nodes": let_one_node_answer,
     "_need_hops": let_one_node_answer,
     "_need_the_whole_history": lambda copy: copy.servers.update(events=len(copy.events) + 1),
-    "_need_final_reads": lambda copy: refuse(copy.answers(final=True)),
+    "_need_final_reads": lambda copy: reject(copy.answers(final=True)),
     "_need_responsive_nodes": keep_the_cluster_unhealthy,
     "_note_recovery_after_workload": accept_writes_only_after_the_workload,
     "_note_untested_limit": let_the_limit_expire_without_a_write,

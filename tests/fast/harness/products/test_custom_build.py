@@ -35,7 +35,7 @@ def test_a_build_comes_before_the_installed_product_and_its_usual_directories(
     assert shutil.which("postgres", path=path) == str(own)
 
 
-def test_a_directory_without_the_product_is_refused_although_the_product_is_installed(
+def test_a_directory_without_the_product_is_rejected_although_the_product_is_installed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     installed = make_file(tmp_path / "installed" / "etcd")
@@ -45,7 +45,7 @@ def test_a_directory_without_the_product_is_refused_although_the_product_is_inst
         require_installed(system, system.executables)
 
 
-def test_a_server_that_may_not_be_executed_is_refused(tmp_path: Path) -> None:
+def test_a_server_that_may_not_be_executed_is_rejected(tmp_path: Path) -> None:
     make_file(tmp_path / "etcd").chmod(0o644)
     system = registry.load("systems", f"etcd@{tmp_path}")
     with pytest.raises(SetupError, match=f"no executable {tmp_path}/etcd"):
@@ -63,7 +63,7 @@ def test_a_container_gets_no_build_whose_server_is_a_link_out_of_its_directory(t
 
 
 @pytest.mark.parametrize("directory", ["/src/a:b", "/src/etcd[1]", "/src/$HOME"])
-def test_a_directory_that_a_search_path_cannot_hold_is_refused(directory: str) -> None:
+def test_a_directory_that_a_search_path_cannot_hold_is_rejected(directory: str) -> None:
     with pytest.raises(PlanError, match="rename or move"):
         registry.load("systems", f"etcd@{directory}")
 

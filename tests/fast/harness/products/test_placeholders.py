@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.products.custom_server import read_answer
-from splitbrain.harness.products.placeholders import fill_placeholders, refuse_typos
+from splitbrain.harness.products.placeholders import fill_placeholders, reject_typos
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.interfaces.product_protocol import members_at
 from tests.support import ROOT
@@ -16,7 +16,7 @@ MEMBERS = members_at({"n1": ("10.0.0.1", 7000), "n2": ("10.0.0.2", 7000)}, {"raf
 
 
 def fill(command, node="n2"):
-    refuse_typos("--server", command)
+    reject_typos("--server", command)
     return fill_placeholders(command, MEMBERS[node], MEMBERS.nodes).strip()
 
 
@@ -59,7 +59,7 @@ def test_each_node_gets_its_own_command(command, first, second):
 )
 def test_a_mistake_gets_advice(command, advice):
     with pytest.raises(PlanError, match=re.escape(advice)):
-        refuse_typos("--server", f"db {command}")
+        reject_typos("--server", f"db {command}")
 
 
 def resolve_own(**options):
@@ -71,7 +71,7 @@ def test_the_ports_that_the_server_names_get_numbers_of_their_own():
     assert system.ports == {"client": 7000, "raft": 7001, "web": 7002}
 
 
-def test_a_port_at_which_no_server_listens_is_refused():
+def test_a_port_at_which_no_server_listens_is_rejected():
     with pytest.raises(PlanError, match=r"--ready-command: there is no port 'rafts'.*raft"):
         resolve_own(server="db {port:raft}", ready_command="ask {port:rafts}")
 

@@ -149,7 +149,7 @@ def test_all_nodes_are_killed_only_where_data_must_survive(
         ("-w counter --check monotonic-reads", "tests none of"),
     ],
 )
-def test_guarantees_that_cannot_be_tested_are_refused(arguments: str, message: str) -> None:
+def test_guarantees_that_cannot_be_tested_are_rejected(arguments: str, message: str) -> None:
     with pytest.raises(PlanError, match=message):
         parse(arguments)
 

@@ -55,7 +55,7 @@ def test_a_field_that_is_set_to_the_usual_default_stays_so():
         ({"world": {"schedular": "pct"}}, "has no 'schedular'"),
     ],
 )
-def test_python_refuses_what_the_command_refuses(fields, complaint):
+def test_python_rejects_what_the_command_rejects(fields, complaint):
     with pytest.raises(PlanError, match=complaint):
         run_plan(fields)
 

@@ -47,7 +47,7 @@ def test_binary_files_arrive_whole_and_a_node_may_lack_the_directory(tmp_path: P
 
 
 @pytest.mark.parametrize("path", ["/data/rollback/../../escaped", "/etc/passwd"])
-def test_a_path_outside_the_directory_is_refused_and_the_other_nodes_are_still_copied(
+def test_a_path_outside_the_directory_is_rejected_and_the_other_nodes_are_still_copied(
     tmp_path: Path, path: str
 ) -> None:
     with pytest.raises(InfrastructureError, match="n1 lists"):

@@ -56,7 +56,7 @@ def test_a_plan_file_can_be_anywhere_among_the_arguments(tmp_path):
     assert parse_plan(*words, str(file)).rate == 7.0
 
 
-def test_a_plan_file_of_another_name_is_refused_not_ignored(tmp_path):
+def test_a_plan_file_of_another_name_is_rejected_not_ignored(tmp_path):
     with pytest.raises(UsageError, match=r"plan\.yaml: the name of a plan file ends in \.toml or \.json"):
         parse_plan(str(tmp_path / "plan.yaml"), "--seed", "1")
 
@@ -70,7 +70,7 @@ def test_a_seed_is_drawn_when_none_is_given_and_kept_when_one_is(monkeypatch):
     assert parse_plan("--seed", "7").seed == 7
 
 
-def test_a_seed_variable_that_is_not_a_number_is_refused(monkeypatch):
+def test_a_seed_variable_that_is_not_a_number_is_rejected(monkeypatch):
     monkeypatch.setenv("SPLITBRAIN_SEED", "many")
     with pytest.raises(UsageError, match="SPLITBRAIN_SEED must be a whole number, not 'many'"):
         parse_plan()
@@ -111,7 +111,7 @@ def test_an_implicit_option_is_in_the_plan_only_if_it_changes_something():
         ("nodes = ", "this is not a plan"),
     ],
 )
-def test_a_plan_file_with_a_mistake_is_refused_in_one_sentence(tmp_path, toml, complaint):
+def test_a_plan_file_with_a_mistake_is_rejected_in_one_sentence(tmp_path, toml, complaint):
     file = tmp_path / "plan.toml"
     file.write_text(toml)
     with pytest.raises(PlanError, match=complaint) as caught:
@@ -144,7 +144,7 @@ def test_a_plan_file_with_a_mistake_is_refused_in_one_sentence(tmp_path, toml, c
         (["nowhere.toml"], "There is no file 'nowhere.toml'"),
     ],
 )
-def test_wrong_arguments_are_refused_in_one_sentence(argv, complaint):
+def test_wrong_arguments_are_rejected_in_one_sentence(argv, complaint):
     with pytest.raises(UsageError, match=complaint) as caught:
         parse_plan(*argv)
     assert "\n" not in str(caught.value)
@@ -191,12 +191,12 @@ def test_the_number_of_nodes_defaults_to_the_number_of_machines():
     assert argv[argv.index("--nodes") + 1] == "5"
 
 
-def test_an_invalid_machine_is_refused():
+def test_an_invalid_machine_is_rejected():
     with pytest.raises(UsageError, match=r"'root@;reboot' is not a valid machine; use \[USER@\]HOST\[:PORT\]"):
         parse_plan("--on", "ssh", "--machines", "root@;reboot", "--seed", "1")
 
 
-def test_a_fault_that_an_environment_cannot_make_here_is_refused_with_the_reason(monkeypatch):
+def test_a_fault_that_an_environment_cannot_make_here_is_rejected_with_the_reason(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.environments.local.namespaces.os.geteuid", lambda: 1000)
     with pytest.raises(PlanError) as caught:
         parse_test("--on", "local", "--seed", "1")
@@ -251,7 +251,7 @@ def test_thresholds_come_from_the_plan_and_flags_override_them(tmp_path):
         ("success_share_min = 1.5", "threshold success_share_min cannot be 1.5"),
     ],
 )
-def test_an_invalid_threshold_is_refused(tmp_path, toml, complaint):
+def test_an_invalid_threshold_is_rejected(tmp_path, toml, complaint):
     file = tmp_path / "plan.toml"
     file.write_text(f"[thresholds]\n{toml}\n")
     with pytest.raises(PlanError) as error:

@@ -166,7 +166,7 @@ def test_a_lock_service_must_recover(tmp_path, after_s, error, expected):
 
 
 @pytest.mark.parametrize(("concurrency", "seed"), [(2, 1), *((4, seed) for seed in range(6))])
-def test_the_refusals_of_followers_exceed_no_limit(tmp_path, concurrency, seed):
+def test_the_rejections_of_followers_exceed_no_limit(tmp_path, concurrency, seed):
     def find_error(op, node, seconds):
         return node != ("n1" if seconds < 0 else "n3") and "not-leader"
 

@@ -1,4 +1,4 @@
-"""Rolling upgrades: which are refused, how nodes are replaced, and what a run must show."""
+"""Rolling upgrades: which are rejected, how nodes are replaced, and what a run must show."""
 
 import asyncio
 from contextlib import nullcontext
@@ -35,14 +35,14 @@ NODES = ("n1", "n2", "n3")
 PLAN = Plan(system="store", nodes=3, nemesis=(), time_limit_s=30, options={"upgrade_to": "1.1", "image": ""})
 
 
-def raises_if(is_refused, message):
+def raises_if(is_rejected, message):
     """Expect a `SetupError` with this message, or else no error."""
-    if is_refused:
+    if is_rejected:
         return pytest.raises(SetupError, match=message)
     return nullcontext()
 
 
-# ── what is refused ──────────────────────────────────────────────────────────────────────────────────────────────────
+# ── what is rejected ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 @pytest.mark.parametrize(
@@ -86,10 +86,10 @@ def test_an_upgrade_goes_only_as_far_as_the_makers_allow(reach, old, new, object
         ({"options": {"server": "a {data}", "client": "c", "upgrade_server": "b {prot}"}}, "Did you mean {port}"),
     ],
 )
-def test_an_upgrade_that_cannot_be_made_is_refused(fields, words):
-    with pytest.raises(PlanError) as refusal:
+def test_an_upgrade_that_cannot_be_made_is_rejected(fields, words):
+    with pytest.raises(PlanError) as rejection:
         resolve({**fields, "nemesis": []})
-    assert words in str(refusal.value)
+    assert words in str(rejection.value)
 
 
 @pytest.mark.parametrize(
@@ -256,8 +256,8 @@ def test_the_version_that_really_runs_decides_whether_the_upgrade_is_supported()
         run_upgrade(cluster)
 
 
-@pytest.mark.parametrize(("output", "is_refused"), [("s3 Version: 0.9.1", True), ("v1.0.0", False), ("", False)])
-def test_an_image_with_an_older_version_is_refused_before_a_node_is_touched(output, *, is_refused):
+@pytest.mark.parametrize(("output", "is_rejected"), [("s3 Version: 0.9.1", True), ("v1.0.0", False), ("", False)])
+def test_an_image_with_an_older_version_is_rejected_before_a_node_is_touched(output, *, is_rejected):
     class NodesWithImages(FakeNodes):
         async def run_in_upgrade_image(self, command):
             return output
@@ -265,14 +265,14 @@ def test_an_image_with_an_older_version_is_refused_before_a_node_is_touched(outp
     system = FakeStore()
     system.upgrades = Upgrades(version_command=("store", "--version"))
     cluster = NodesWithImages()
-    with raises_if(is_refused, "downgrade"):
+    with raises_if(is_rejected, "downgrade"):
         run_upgrade(cluster, system=system, plan=replace(PLAN, options={"upgrade_image": "other"}))
-    expected_down = 0 if is_refused else 1
+    expected_down = 0 if is_rejected else 1
     assert cluster.most_down == expected_down
 
 
-@pytest.mark.parametrize(("miss_count", "is_refused"), [(1, False), (100, True)])
-def test_a_new_version_that_clock_faults_would_miss_ends_the_run(miss_count, *, is_refused):
+@pytest.mark.parametrize(("miss_count", "is_rejected"), [(1, False), (100, True)])
+def test_a_new_version_that_clock_faults_would_miss_ends_the_run(miss_count, *, is_rejected):
     reasons = ["it is static"] * miss_count
 
     class FakeClocks:
@@ -281,7 +281,7 @@ def test_a_new_version_that_clock_faults_would_miss_ends_the_run(miss_count, *, 
 
     cluster = FakeNodes()
     cluster.clocks = FakeClocks()
-    with raises_if(is_refused, "miss the new version on n2: it is static"):
+    with raises_if(is_rejected, "miss the new version on n2: it is static"):
         run_upgrade(cluster)
 
 

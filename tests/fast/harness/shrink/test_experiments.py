@@ -164,7 +164,7 @@ def test_a_crash_point_keeps_its_trigger_and_is_named_by_it() -> None:
     assert describe_fault(fault) == "a kill of all nodes just after `dump` is renamed"
 
 
-def test_a_fault_that_was_refused_is_no_suspect() -> None:
+def test_a_fault_that_was_rejected_is_no_suspect() -> None:
     plan = Plan(faults=(PlannedFault(kind="kill"), PlannedFault(kind="pause")))
     refused = Op(index=0, time=0, process=NEMESIS, type="invoke", f="start-kill", value={"planned": 0})
     begun = Op(index=2, time=10**9, process=NEMESIS, type="invoke", f="start-pause", value={"planned": 1})

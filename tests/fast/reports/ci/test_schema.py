@@ -63,7 +63,7 @@ def test_a_verdict_of_wrong_types_is_caught(schema: dict[str, Any], capsys: pyte
         assert any(problem.startswith(f"$.{name}") for problem in problems), f"{name} = {value!r} passes"
 
 
-def test_the_validator_refuses_a_keyword_that_it_does_not_know() -> None:
+def test_the_validator_rejects_a_keyword_that_it_does_not_know() -> None:
     with pytest.raises(ValueError, match="not understood"):
         list(json_schema.problems(1, {"multipleOf": 2}, {}))
 

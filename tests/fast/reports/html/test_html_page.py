@@ -99,7 +99,7 @@ def test_the_policy_allows_just_this_script_and_this_style(page: str) -> None:
 
 
 def test_no_element_carries_script_or_style_of_its_own(page: str) -> None:
-    """The policy would refuse them, and the page would look broken."""
+    """The policy would reject them, and the page would look broken."""
     for tag, attributes in ParsedPage(page).elements:
         assert not [name for name in attributes if name.startswith("on") or name == "style"], tag
 

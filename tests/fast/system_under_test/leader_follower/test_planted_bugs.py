@@ -53,7 +53,7 @@ def test_several_bugs_are_named_with_commas():
     assert Configuration("n1", NODES, bug="no-fencing,votes-twice").bugs == {"no-fencing", "votes-twice"}
 
 
-def test_an_unknown_bug_is_refused_by_name():
+def test_an_unknown_bug_is_rejected_by_name():
     with pytest.raises(ValueError, match="there is no planted bug 'no-fence'"):
         Configuration("n1", NODES, bug="no-fence")
 

@@ -54,7 +54,7 @@ def test_each_answer_has_a_message_and_an_exit_code(answer, expected):
 @pytest.mark.parametrize(
     "arguments", [["7000", "status"], ["a:1", "transfer"], ["a:1", "status", "n2"], ["a:1", "elect"]]
 )
-def test_bad_arguments_are_refused(arguments, monkeypatch, capsys):
+def test_bad_arguments_are_rejected(arguments, monkeypatch, capsys):
     monkeypatch.setattr("sys.argv", ["admin", *arguments])
     with pytest.raises(SystemExit) as refused:
         admin.main()

@@ -68,7 +68,7 @@ def test_a_vote_is_saved_before_it_is_given_and_given_once():
     assert second == [Send("n3", VoteAnswer(generation=3, granted=False, pre_vote=False))]
 
 
-def test_a_pre_vote_is_refused_while_a_leader_is_alive():
+def test_a_pre_vote_is_rejected_while_a_leader_is_alive():
     node = make_node()
     node.handle(Started(), 0)
     node.handle(Received("n2", append_request(generation=1)), 10 * MS)
@@ -141,7 +141,7 @@ def test_an_isolated_leader_steps_down_unless_replication_is_async(replication, 
     assert (node.state.role != "leader") is steps_down
 
 
-def test_a_leader_that_steps_down_leaves_writes_indeterminate_and_refuses_reads():
+def test_a_leader_that_steps_down_leaves_writes_indeterminate_and_rejects_reads():
     node = make_node()
     generation = elect(node)
     node.handle(Request((1, 1), "write", "x", 5), 453 * MS)
@@ -213,7 +213,7 @@ def test_a_token_of_an_older_generation_is_not_compared_by_index():
     assert [reply.answer["error"] for reply in expired] == ["not-caught-up"]
 
 
-def test_a_full_disk_refuses_writes_and_a_follower_still_answers_its_leader():
+def test_a_full_disk_rejects_writes_and_a_follower_still_answers_its_leader():
     node = make_node()
     elect(node)
     node.handle(DiskFull(full=True), 453 * MS)

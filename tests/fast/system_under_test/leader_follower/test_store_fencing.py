@@ -21,7 +21,7 @@ def statuses_and_errors(effects):
 
 
 @pytest.mark.parametrize(("f", "value"), [("write", 5), ("delete", None), ("open", None), ("transfer", None)])
-def test_a_leader_that_is_asked_with_a_newer_generation_refuses_and_steps_down(f, value):
+def test_a_leader_that_is_asked_with_a_newer_generation_rejects_and_steps_down(f, value):
     node = make_node()
     generation = elect(node)
     last_index = node.state.log.last_index
@@ -57,7 +57,7 @@ def test_without_fencing_the_leader_accepts_the_write(switch):
     assert (node.state.role, node.state.log.last_index) == ("leader", last_index + 1)
 
 
-def test_a_fixed_leader_refuses_but_does_not_step_down():
+def test_a_fixed_leader_rejects_but_does_not_step_down():
     node = make_node(election="none")
     node.handle(Started(), 0)
     assert statuses_and_errors(ask(node, node.state.generation + 1)) == FENCED
@@ -81,6 +81,6 @@ def test_a_follower_does_not_forward_to_a_replaced_leader():
 
 
 @pytest.mark.parametrize("generation", [-1, 1.5, "2", True, 1 << 80])
-def test_an_invalid_generation_is_refused(generation):
+def test_an_invalid_generation_is_rejected(generation):
     with pytest.raises(BadRequest, match="generation must be"):
         parse_request(1, {"id": 1, "f": "write", "key": "x", "value": 1, "generation": generation})

@@ -57,7 +57,7 @@ def test_a_command_is_indeterminate_as_soon_as_the_leader_changes():
     assert (reply.answer["status"], reply.answer["error"]) == ("indeterminate", "leader-silent")
 
 
-def test_without_a_leader_or_the_switch_a_command_is_refused():
+def test_without_a_leader_or_the_switch_a_command_is_rejected():
     leaderless = make_node(forward=True)
     leaderless.handle(Started(), 0)
     for node in (leaderless, follower(forward=False)):
@@ -92,7 +92,7 @@ def test_the_leader_appends_a_duplicated_command_once():
 
 
 @pytest.mark.parametrize("difference", [-1, 1])
-def test_a_command_for_another_generation_is_refused(difference):
+def test_a_command_for_another_generation_is_rejected(difference):
     node = make_node()
     generation = elect(node)
     before = node.state.log.last_index

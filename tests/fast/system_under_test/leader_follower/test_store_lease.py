@@ -110,18 +110,18 @@ def test_a_follower_grants_no_vote_during_a_lease(pre_vote):
     node.handle(Started(), 0)
     node.handle(Received("n1", append_request(generation=1, round=1)), 100 * MS)
     request = vote_request(generation=2, log_end=(5, 5), pre_vote=pre_vote)
-    (refusal,) = node.handle(Received("n3", request), 499 * MS)
-    assert refusal.message == VoteAnswer(generation=1, granted=False, pre_vote=pre_vote)
+    (rejection,) = node.handle(Received("n3", request), 499 * MS)
+    assert rejection.message == VoteAnswer(generation=1, granted=False, pre_vote=pre_vote)
     assert node.state.generation == 1
     assert node.handle(Received("n3", request), 500 * MS)[-1].message.granted
 
 
-def test_a_follower_refuses_ballots_during_a_lease():
+def test_a_follower_rejects_ballots_during_a_lease():
     node = make_node("n2", lease="monotonic", lease_ms=400, election="paxos")
     node.handle(Started(), 0)
     node.handle(Received("n1", append_request(generation=1, round=1)), 100 * MS)
-    (refusal,) = node.handle(Received("n3", prepare_request(generation=2, number=1)), 499 * MS)
-    assert (refusal.message.granted, node.state.generation) == (False, 1)
+    (rejection,) = node.handle(Received("n3", prepare_request(generation=2, number=1)), 499 * MS)
+    assert (rejection.message.granted, node.state.generation) == (False, 1)
     assert node.handle(Received("n3", prepare_request(generation=2, number=1)), 500 * MS)[-1].message.granted
 
 
@@ -138,8 +138,8 @@ def test_a_follower_starts_no_election_during_a_lease():
 def test_a_node_that_restarts_holds_back_for_a_whole_lease():
     node = make_node("n2", lease="monotonic", lease_ms=400, generation=3)
     node.handle(Started(), 10 * MS)
-    (refusal,) = node.handle(Received("n3", vote_request(generation=4, log_end=(5, 5))), 409 * MS)
-    assert not refusal.message.granted
+    (rejection,) = node.handle(Received("n3", vote_request(generation=4, log_end=(5, 5))), 409 * MS)
+    assert not rejection.message.granted
     assert node.handle(Received("n3", vote_request(generation=4, log_end=(5, 5))), 410 * MS)[-1].message.granted
 
 
@@ -147,8 +147,8 @@ def test_a_follower_votes_early_only_if_its_leader_released_the_lease():
     node = make_node("n2", lease="monotonic", lease_ms=400)
     node.handle(Started(), 0)
     node.handle(Received("n1", append_request(generation=2, round=1)), 100 * MS)
-    (refusal,) = node.handle(Received("n3", vote_request(generation=3, log_end=(5, 5), released=1)), 110 * MS)
-    assert not refusal.message.granted
+    (rejection,) = node.handle(Received("n3", vote_request(generation=3, log_end=(5, 5), released=1)), 110 * MS)
+    assert not rejection.message.granted
     assert node.handle(Received("n3", vote_request(generation=3, log_end=(5, 5), released=2)), 111 * MS)[
         -1
     ].message.granted
@@ -182,12 +182,12 @@ def test_a_new_leader_does_not_serve_by_lease_before_it_has_committed_something(
     assert read_outcomes(node, "lease", 454) == []
 
 
-def test_a_lease_read_is_refused_if_leases_are_off():
+def test_a_lease_read_is_rejected_if_leases_are_off():
     node = leader(lease="off")
     assert read_outcomes(node, "lease", 456) == ["no-lease"]
 
 
-def test_in_async_a_leader_without_a_lease_refuses_instead_of_asking():
+def test_in_async_a_leader_without_a_lease_rejects_instead_of_asking():
     node = leader(replication="async", lease_ms=300)
     assert read_outcomes(node, "lease", 600) == ["ok"]
     assert read_outcomes(node, "lease", 900) == ["no-lease"]
@@ -208,7 +208,7 @@ def test_a_wall_clock_that_is_set_back_makes_the_lease_longer():
 # ── local and bounded reads ──────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_leader_local_reads_ask_nobody_and_are_refused_by_followers():
+def test_leader_local_reads_ask_nobody_and_are_rejected_by_followers():
     assert read_outcomes(leader(), "leader-local", 5000) == ["ok"]
     node = make_node("n2")
     node.handle(Started(), 0)

@@ -81,7 +81,7 @@ def test_adding_a_silent_node_times_out():
         ("add-node", None, "no-address: None"),
     ],
 )
-def test_an_impossible_change_is_refused(f, name, error):
+def test_an_impossible_change_is_rejected(f, name, error):
     assert ask(leader(), f, name) == [error]
 
 

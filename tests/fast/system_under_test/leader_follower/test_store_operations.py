@@ -1,4 +1,4 @@
-"""The state machine: what every operation does, what it refuses, and that a dump carries all of it."""
+"""The state machine: what every operation does, what it rejects, and that a dump carries all of it."""
 
 import itertools
 import json
@@ -151,7 +151,7 @@ def key_for(f):
 
 @pytest.mark.parametrize("first", ["write", "append", "add", "enqueue", "acquire"])
 @pytest.mark.parametrize("then", OPERATIONS)
-def test_an_operation_on_another_kind_of_object_is_refused_and_changes_nothing(first, then, machine):
+def test_an_operation_on_another_kind_of_object_is_rejected_and_changes_nothing(first, then, machine):
     machine.do(first, value=OPERATIONS[first])
     before = machine.store.dump()["objects"]
     outcome = machine.do(then, key_for(then), OPERATIONS[then])
@@ -180,7 +180,7 @@ def test_a_transaction_sees_its_own_writes_and_is_one_entry(machine):
     assert machine.store.read("l") == ([1, 2], (2, 2))
 
 
-def test_a_transaction_of_which_one_part_is_refused_does_nothing(machine):
+def test_a_transaction_of_which_one_part_is_rejected_does_nothing(machine):
     machine.do("add", "s", 1)
     machine.do("append", "l", 1)
     before = machine.store.dump()["objects"]
@@ -220,7 +220,7 @@ def test_a_dequeue_makes_room_in_a_full_queue(machine):
     assert [machine.do("enqueue", value="x" * 8000).error for _ in range(2)] == [None, "too-large"]
 
 
-def test_a_transaction_whose_answer_would_not_fit_is_refused_whole(machine):
+def test_a_transaction_whose_answer_would_not_fit_is_rejected_whole(machine):
     while machine.do("append", value="x" * 8000).error is None:
         pass
     assert machine.do("txn", None, [["r", "k", None], ["w", "x", 1]]).error is None
@@ -280,7 +280,7 @@ def test_membership_entries_do_not_change_the_objects(machine):
         ("format", "k", None),
     ],
 )
-def test_a_malformed_command_is_refused_with_the_field(f, key, value):
+def test_a_malformed_command_is_rejected_with_the_field(f, key, value):
     with pytest.raises(BadRequest, match=r"^(f|key|value) must be "):
         build_command(f, key, value)
 
@@ -329,7 +329,7 @@ def test_a_repeated_request_gets_its_first_answer_and_is_applied_once(machine):
     assert machine.do("increment", value=5, session=(session, 2)).value == 105
 
 
-def test_a_refusal_is_remembered_like_any_answer(machine):
+def test_a_rejection_is_remembered_like_any_answer(machine):
     session = machine.do("open", None).value
     assert machine.do("dequeue", session=(session, 1)).error == "empty"
     machine.do("enqueue", value=1)

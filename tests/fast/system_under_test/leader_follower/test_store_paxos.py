@@ -86,7 +86,7 @@ def test_a_promise_is_saved_before_it_is_sent_and_includes_the_end_of_the_log():
     assert answer == Send("n1", prepare_answer(3, generation=2, log_end=(1, 1)))
 
 
-def test_a_smaller_ballot_is_refused_with_the_larger_one():
+def test_a_smaller_ballot_is_rejected_with_the_larger_one():
     node = paxos_node("n2")
     node.handle(Received("n3", prepare_request(generation=1, number=5)), 1)
     effects = node.handle(Received("n1", prepare_request(generation=1, number=4)), 2)
@@ -117,7 +117,7 @@ def test_the_acceptor_state_round_trips_through_the_disk():
     assert load_hard_state(disk) == (4, [3, "n1", 2, "n2", "n3"])
 
 
-def test_an_older_generation_is_refused_with_the_newer_one():
+def test_an_older_generation_is_rejected_with_the_newer_one():
     node = paxos_node("n2", generation=7)
     answer = answer_to(node, "n1", prepare_request(generation=6, number=9), time_ns=1)
     assert (answer.generation, answer.granted) == (7, False)
@@ -130,7 +130,7 @@ def test_after_a_promise_entries_of_older_leaders_are_rejected():
     assert node.state.log.last_index == 0
 
 
-def test_a_proposer_that_knows_fewer_changes_of_the_membership_is_refused():
+def test_a_proposer_that_knows_fewer_changes_of_the_membership_is_rejected():
     node = paxos_node("n2", entries=[Entry(1, 1, ["remove-node", "n3"])], generation=1)
     answer = answer_to(node, "n3", prepare_request(generation=2, number=1), time_ns=1)
     assert not answer.granted

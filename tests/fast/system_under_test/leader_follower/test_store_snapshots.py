@@ -139,7 +139,7 @@ def test_whole_segments_before_the_snapshot_are_removed_and_no_others():
     assert open_log(disk)[2] == [entry(index) for index in range(21, 30)]
 
 
-def test_a_damaged_snapshot_and_one_that_does_not_fit_its_log_are_refused():
+def test_a_damaged_snapshot_and_one_that_does_not_fit_its_log_are_rejected():
     disk = MemoryDisk()
     save_snapshot(disk, snapshot(3), 1)
     whole = disk.files["snapshot"]

@@ -1,4 +1,4 @@
-"""What survives a crash: torn tails are cut at every byte, damage in the middle is refused."""
+"""What survives a crash: torn tails are cut at every byte, damage in the middle is rejected."""
 
 import errno
 
@@ -65,7 +65,7 @@ def test_a_tail_of_zeros_is_cut():
     assert read_log(disk) == [entry(1)]
 
 
-def test_a_flipped_bit_anywhere_is_refused():
+def test_a_flipped_bit_anywhere_is_rejected():
     whole = disk_with([[entry(1)], [entry(2)]]).files["log-00000001"]
     for bit in range(len(whole) * 8):
         damaged = bytearray(whole)
@@ -98,7 +98,7 @@ def test_without_checksums_damaged_values_are_accepted():
         WriteAheadLog.open(broken, checked=False)
 
 
-def test_a_damaged_segment_that_is_not_the_last_is_refused_and_so_is_a_missing_one():
+def test_a_damaged_segment_that_is_not_the_last_is_rejected_and_so_is_a_missing_one():
     disk = disk_with([[entry(index)] for index in range(1, 30)], segment_bytes=200)
     assert len(disk.files) > 3
     assert read_log(disk) == [entry(index) for index in range(1, 30)]
@@ -117,7 +117,7 @@ def test_a_later_entry_replaces_the_tail_also_after_reopening():
     assert read_log(disk) == [entry(1), entry(2, generation=2)]
 
 
-def test_a_gap_is_refused():
+def test_a_gap_is_rejected():
     with pytest.raises(CorruptLog, match="entry 3 where 2 was due"):
         read_log(disk_with([[entry(1)], [entry(3)]]))
 

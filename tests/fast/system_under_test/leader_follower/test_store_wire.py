@@ -81,7 +81,7 @@ def test_nan_and_infinity_are_not_encoded(value):
         (200_000).to_bytes(4, "big") + b"[" * 200_000,  # nested too deeply
     ],
 )
-def test_a_malformed_frame_is_refused(data):
+def test_a_malformed_frame_is_rejected(data):
     with pytest.raises(BadFrame):
         Decoder().feed(data)
 
@@ -111,7 +111,7 @@ def test_a_malformed_frame_is_refused(data):
         ["n1", "forward!", 5, []],
     ],
 )
-def test_a_malformed_message_is_refused(value):
+def test_a_malformed_message_is_rejected(value):
     with pytest.raises(BadFrame):
         decode_message(value)
 
@@ -148,7 +148,7 @@ def test_a_malformed_message_is_refused(value):
         ({"id": 1, "f": "read", "token": [1, "5"]}, "token"),
     ],
 )
-def test_a_bad_request_is_refused_with_the_name_of_the_field(frame, problem):
+def test_a_bad_request_is_rejected_with_the_name_of_the_field(frame, problem):
     with pytest.raises(BadRequest, match=problem):
         parse_request(1, frame)
 

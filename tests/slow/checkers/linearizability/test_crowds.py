@@ -83,7 +83,7 @@ def test_the_reduced_search_fails_at_the_same_step_as_the_full_search(name: str,
 
 @some_and_many(200)
 @pytest.mark.parametrize("name", ["queue", "stack", "log", "grow-set", "kv", "multi-register"])
-def test_a_proof_against_a_valid_history_is_refused(name: str, seeds: Seeds, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_proof_against_a_valid_history_is_rejected(name: str, seeds: Seeds, monkeypatch: pytest.MonkeyPatch) -> None:
     if name in ("queue", "stack"):  # these grow for ever in the verifier's first pass, so let it give up sooner
         monkeypatch.setattr("splitbrain.checkers.certificates.orders.RELAXED_CONFIGURATIONS_MAX", 300)
     refused = 0

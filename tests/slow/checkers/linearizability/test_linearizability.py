@@ -13,6 +13,6 @@ BATCHES = 35
 
 
 @some_and_many(BATCHES, KEYS, least=20)
-@pytest.mark.parametrize(("model", "refusals", "initial"), KINDS)
-def test_verdicts_match_brute_force(model: str, refusals: Any, initial: Any, seeds: Seeds) -> None:
-    compare_registers(model, refusals, initial, seeds)
+@pytest.mark.parametrize(("model", "rejections", "initial"), KINDS)
+def test_verdicts_match_brute_force(model: str, rejections: Any, initial: Any, seeds: Seeds) -> None:
+    compare_registers(model, rejections, initial, seeds)

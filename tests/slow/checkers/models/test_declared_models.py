@@ -102,7 +102,7 @@ def test_a_later_command_in_one_process_may_name_other_plugins(plugin, tmp_path)
     assert main(["check", history, "--plugin", str(renamed), "--model", "tiny-queue"]) == 1
 
 
-def test_a_model_that_nothing_can_check_is_refused():
+def test_a_model_that_nothing_can_check_is_rejected():
     with pytest.raises(ValueError, match="give it a step, or checkers"):
         models.Model("idle", ("read",))
 
@@ -125,7 +125,7 @@ def test_a_synonym_is_read_and_checked_like_its_model(name):
     assert suite == [checker.info.name for checker in suites.suite_of(Header(model=declared.name))]
 
 
-def test_a_free_mutex_must_not_be_refused_as_held(check):
+def test_a_free_mutex_must_not_be_rejected_as_held(check):
     assert check([("acquire", None, None), ("acquire", None, "held")], "--model", "mutex")[0] == 0
     assert check([("acquire", None, "held")], "--model", "mutex")[0] == 1
 

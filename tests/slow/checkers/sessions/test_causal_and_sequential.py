@@ -71,14 +71,14 @@ def test_compare_and_sets_and_repeated_values_match_brute_force(seeds):
     answers = Counter()
     for seed in seeds[::2]:
         random = Random(seed)
-        refusals = ("drop", "returned")[seed // 2 % 2]
-        generated = random_events(random, random_shape(random, True, refusals), None)
+        rejections = ("drop", "returned")[seed // 2 % 2]
+        generated = random_events(random, random_shape(random, True, rejections), None)
         events = [msgspec.structs.replace(op, index=index) for index, op in enumerate(generated)]
-        verdict = check(Sequential(), History(Header(splitbrain=1, model="cas-register", fail_cas=refusals), events))
+        verdict = check(Sequential(), History(Header(splitbrain=1, model="cas-register", fail_cas=rejections), events))
         if verdict.answer == "unknown":
             assert "no operation" in verdict.reason or "refused" in verdict.reason
             continue
-        holds = oracle.sequential(oracle.with_refusals_as_reads(events, refusals))
+        holds = oracle.sequential(oracle.with_rejections_as_reads(events, rejections))
         assert verdict.answer == ("valid" if holds else "invalid"), seed
         answers.update([holds, *(anomaly.rule for anomaly in verdict.anomalies)])
     seeds.note(answers[False], answers[True] + answers[False])

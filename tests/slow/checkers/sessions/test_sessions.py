@@ -170,7 +170,7 @@ def test_a_corrupted_certificate_is_confirmed_only_if_its_claim_is_true(seeds):
 
 
 def verify_forgery(case, verdict, certificate, holds, seed):
-    """Return "refused" if the verifier refuses a forged verdict. Otherwise assert that the verdict's claim is true."""
+    """Return "refused" if the verifier rejects a forged verdict. Otherwise assert that the verdict's claim is true."""
     if verify(case.history, verdict, Sessions()):
         return "refused"
     asked = certificate["asked"]

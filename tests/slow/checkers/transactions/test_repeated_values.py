@@ -212,7 +212,7 @@ def test_a_phantom_is_counted_once(results):
     assert verdict.counts["anomalies"] == 1
 
 
-def test_a_certificate_that_names_another_range_is_refused():
+def test_a_certificate_that_names_another_range_is_rejected():
     _, events = next(iter(PHANTOMS.values()))
     history = History(Header(splitbrain=1, model="transactions"), events)
     verdict = Transactions().check(history, Budget(60))

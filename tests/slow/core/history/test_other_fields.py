@@ -1,4 +1,4 @@
-"""Files with other fields than ours: they get the verdict of the original or a refusal, never the opposite."""
+"""Files with other fields than ours: they get the verdict of the original or a rejection, never the opposite."""
 
 import json
 import re
@@ -132,7 +132,7 @@ def disguise(random, events):
 
 
 def follow_advice(path):
-    """Return the outcome of a file, and how many of the options that its refusals print were needed."""
+    """Return the outcome of a file, and how many of the options that its rejections print were needed."""
     names = []
     for advice_count in range(4):
         options = CheckOptions(path, model="register", initial="0", names=names)
@@ -148,7 +148,7 @@ def follow_advice(path):
 
 
 @pytest.mark.parametrize("long", [reader.LONG, 0])
-def test_a_history_under_other_names_keeps_its_verdict_or_is_refused_with_the_option(long, tmp_path, monkeypatch):
+def test_a_history_under_other_names_keeps_its_verdict_or_is_rejected_with_the_option(long, tmp_path, monkeypatch):
     monkeypatch.setattr(reader, "LONG", long)
     path = tmp_path / "file"
     tally = Counter()
@@ -159,7 +159,9 @@ def test_a_history_under_other_names_keeps_its_verdict_or_is_refused_with_the_op
         outcome, advice_count = follow_advice(path)
         assert outcome in (("valid", "untested") if is_valid else ("violation",)), seed
         tally[outcome, advice_count > 0] += 1
-    assert all(tally[outcome, was_refused] >= 3 for outcome in ("valid", "violation") for was_refused in (True, False))
+    assert all(
+        tally[outcome, was_rejected] >= 3 for outcome in ("valid", "violation") for was_rejected in (True, False)
+    )
 
 
 # ── ignored and doubtful fields ──────────────────────────────────────────────────────────────────────────────────────
@@ -217,14 +219,14 @@ def test_times_may_go_back_only_a_little_against_the_indexes(late_ns, code, long
     assert check(events)[0] == code
 
 
-def test_indexes_that_count_for_each_client_are_refused_without_times_too(check):
+def test_indexes_that_count_for_each_client_are_rejected_without_times_too(check):
     events = numbered(list_events(*STALE[:2])) + numbered(list_events(STALE[2]))
     assert check(events)[0] == 254
     assert check(events, "--names", "ignore=index")[0] == 1
 
 
 @pytest.mark.parametrize("names", ["kye=k", "key", "key=absent", "start=value"])
-def test_names_that_cannot_be_applied_are_refused(names, check):
+def test_names_that_cannot_be_applied_are_rejected(names, check):
     assert check(list_events(*STALE), "--names", names)[0] == 254
 
 
@@ -313,7 +315,7 @@ def test_operations_of_porcupine_may_overlap_although_they_name_one_client(start
     assert check(json.dumps(operations), "--names", "get=0,put=1")[0] == code
 
 
-def test_a_part_of_an_answer_that_is_not_understood_is_refused(check):
+def test_a_part_of_an_answer_that_is_not_understood_is_rejected(check):
     code, text = check([porcupine_operation(0, "put", "x", {"Version": 3})])
     assert code == 254
     assert "Output.Version" in text
@@ -365,7 +367,7 @@ def test_a_stale_answer_is_not_dropped_for_its_end(ending, code, check):
     ("start", "end", "scale", "code"),
     [("start_ms", "end_ns", 10**6, 1), ("start_ms", "end", 10, 254), ("start", "end", 10**6, 254)],
 )
-def test_times_whose_units_may_differ_are_refused(start, end, scale, code, check):
+def test_times_whose_units_may_differ_are_rejected(start, end, scale, code, check):
     records = [
         {"client": process, "op": f, "value": value, start: 2 * row + 1, end: (2 * row + 2) * scale}
         for row, (process, f, value) in enumerate(STALE)
@@ -373,7 +375,7 @@ def test_times_whose_units_may_differ_are_refused(start, end, scale, code, check
     assert check(records)[0] == code
 
 
-def test_a_refusal_is_short_whatever_the_file_holds(check):
+def test_a_rejection_is_short_whatever_the_file_holds(check):
     records = [{"op": "put", "value": 1, "start": 0, "end": 1, f"status{row}": "u"} for row in range(500)]
     page = '<html>data = {"Partitions":[{"History":[{"ClientId":0,"Start":"\\ud800","End":2,"Description":"put(1)"}]}]}'
     invocation, completion = list_events(STALE[0])

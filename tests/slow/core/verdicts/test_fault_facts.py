@@ -26,7 +26,7 @@ def excuses_an_exit(result: Result, fault: str) -> bool:
     return any(f"One server exited after {fault} began, which is allowed" in claim.shown for claim in result.claims)
 
 
-def test_a_server_may_refuse_its_damaged_file_whatever_the_fault_is_called(tmp_path, monkeypatch):
+def test_a_server_may_reject_its_damaged_file_whatever_the_fault_is_called(tmp_path, monkeypatch):
     register_again("corrupt", "bitrot", tmp_path, monkeypatch)
     result = run_plan({**DAMAGED_STORE, "nemesis": ["bitrot"]}).result
     assert result.outcome == "valid"
@@ -103,7 +103,7 @@ def test_facts_that_are_damaged_or_behind_a_link_are_not_read(tmp_path):
     assert read_facts(tmp_path) == {}
 
 
-def test_a_misspelled_fact_is_refused():
+def test_a_misspelled_fact_is_rejected():
     with pytest.raises(PlanError, match=r"has a wrong fact.*'kill'"):
         replace(KILL, effect="kill")
 

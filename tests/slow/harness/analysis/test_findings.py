@@ -111,7 +111,7 @@ def test_a_bug_comes_before_a_more_severe_anomaly_that_is_allowed() -> None:
     assert [(finding.kind, finding.guaranteed) for finding in without_guarantees] == [(allowed, None), (NEW, None)]
 
 
-def test_a_misspelled_cause_is_refused() -> None:
+def test_a_misspelled_cause_is_rejected() -> None:
     with pytest.raises(ValueError, match="not 'stale-read'"):
         AnomalyKind(name="new", headline="", one="", many="", cause="stale-read")
 

@@ -25,7 +25,7 @@ with LocalCluster(n_workers=1, threads_per_worker=1, processes=False, protocol="
 RUN = ["run", "--nodes", "3", "--time-limit", "1", "--nemesis", "none", "--seed", "1", "--runs", "1"]
 
 
-def test_a_tls_address_works_with_a_certificate_and_is_refused_without(tmp_path, monkeypatch, capsys):
+def test_a_tls_address_works_with_a_certificate_and_is_rejected_without(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     temporary = Security.temporary()

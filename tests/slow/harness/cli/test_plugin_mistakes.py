@@ -113,7 +113,7 @@ def test_a_wrong_checker_is_inconclusive(verdict, sentence, polls, command, tmp_
         ("CHECKERS = {'mine': 3}", [], "add --plugin FILE"),
     ],
 )
-def test_a_name_that_is_unknown_or_holds_something_else_is_refused(source, words, sentence, command, tmp_path):
+def test_a_name_that_is_unknown_or_holds_something_else_is_rejected(source, words, sentence, command, tmp_path):
     write_history(tmp_path)
     code, output = command(source, "check", "h.jsonl", *words)
     assert code == 254

@@ -118,7 +118,7 @@ def test_an_operation_whose_program_fails_is_indeterminate_and_the_next_one_succ
     run(command, test)
 
 
-def test_a_workload_that_needs_more_than_the_program_offers_is_refused(command: str) -> None:
+def test_a_workload_that_needs_more_than_the_program_offers_is_rejected(command: str) -> None:
     async def test(programs: ClientPrograms) -> None:
         raise AssertionError
 

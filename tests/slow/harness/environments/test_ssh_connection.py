@@ -127,24 +127,24 @@ def test_connecting_is_tried_again_a_bounded_number_of_times(
     server: Server, new_connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ssh, "BACKOFF_S", (0.0, 0.01, 0.02, 0.03, 0.04))
-    server.refuse_connections = 3
+    server.reject_connections = 3
     assert run(new_connection().check(["echo", "at last"])) == "at last"
-    server.refuse_connections = 1000
+    server.reject_connections = 1000
     with pytest.raises(RemoteError, match=r"cannot connect to 127\.0\.0\.1:"):
         run(new_connection().check(["echo"], timeout_s=30.0))
-    assert 1000 - server.refuse_connections == len(ssh.BACKOFF_S)
+    assert 1000 - server.reject_connections == len(ssh.BACKOFF_S)
 
 
 def test_a_deadline_ends_the_tries_to_connect(server: Server, new_connection) -> None:
-    server.refuse_connections = 1000
+    server.reject_connections = 1000
     with pytest.raises(RemoteError):
         run(new_connection().check(["echo"], timeout_s=1.0))
-    assert 1 <= 1000 - server.refuse_connections < len(ssh.BACKOFF_S)
+    assert 1 <= 1000 - server.reject_connections < len(ssh.BACKOFF_S)
 
 
 def test_a_refused_channel_is_asked_for_again_on_the_same_connection(server: Server, new_connection) -> None:
     connection = new_connection()
-    server.refuse_channels = 2
+    server.reject_channels = 2
     assert run(connection.check(["echo", "third"])) == "third"
     assert len(server.transports) == 1
 

@@ -145,16 +145,16 @@ def test_a_fault_that_no_client_passes_has_not_reached_them_and_says_why(success
     assert reason in healed.text
 
 
-def test_the_proxy_refuses_connections_while_its_server_is_down():
+def test_the_proxy_rejects_connections_while_its_server_is_down():
     async def main():
         async with proxied_server() as (echo, cluster):
             address = cluster.for_clients().address("n1")
 
-            async def is_refused():
+            async def is_rejected():
                 return not await is_listening(*address)
 
             echo.server.close()
-            await wait_until(is_refused)
+            await wait_until(is_rejected)
             await echo.start()
             await wait_until(lambda: is_listening(*address))
             assert await ask(address, b"back\n") == b"back\n"

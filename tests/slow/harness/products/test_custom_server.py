@@ -50,7 +50,7 @@ def test_shell_variables_and_other_braces_stay():
         ("leader-follower --on sim", "needs real time"),
     ],
 )
-def test_a_plan_that_cannot_work_is_refused_before_it_starts(words, advice):
+def test_a_plan_that_cannot_work_is_rejected_before_it_starts(words, advice):
     with pytest.raises(UsageError, match=advice):
         parse(["--client", "ask", *shlex.split(words)])
 

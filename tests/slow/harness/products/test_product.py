@@ -132,7 +132,7 @@ def test_an_installed_version_is_recorded_unless_the_user_asked_for_another() ->
         asyncio.run(product.at("3.5").identity(cluster(product)))
 
 
-def test_an_image_with_another_version_than_the_requested_one_is_refused() -> None:
+def test_an_image_with_another_version_than_the_requested_one_is_rejected() -> None:
     product = FakeProduct(n1=Status(leads=True, version="3.4.23"))
     fake_cluster = cluster(product)
     fake_cluster.image = Image("mine:1", "sha256:1")

@@ -240,7 +240,7 @@ def test_replicas_that_agree_get_no_write(tmp_path):
 @pytest.mark.parametrize(
     ("kind", "operations"), [(ByKeys, ()), (ByLeaders, ()), (Own, ("lead",)), (Own, ("read-replica",))]
 )
-def test_the_finding_names_the_replica_and_the_key_although_followers_refuse_reads(kind, operations, tmp_path):
+def test_the_finding_names_the_replica_and_the_key_although_followers_reject_reads(kind, operations, tmp_path):
     cluster = Cluster({"n2": Replica(skipped=GAP)}, only_leader_reads=True)
     run = audit_at_the_end(kind(cluster, operations=operations), tmp_path)
     [anomaly] = check_replicas(run.servers, []).anomalies

@@ -1,4 +1,4 @@
-"""Faults from a plan's own commands: what is proven, what is healed, what is refused, and what is kept."""
+"""Faults from a plan's own commands: what is proven, what is healed, what is rejected, and what is kept."""
 
 import asyncio
 import os
@@ -185,11 +185,11 @@ def test_a_hunt_leaves_the_settings_of_running_servers_alone():
         ({**RUNNING, "nemesis": ["mark"]}, "no fault 'mark' in this plan"),
     ],
 )
-def test_a_mistake_is_refused_before_anything_runs(fields, reason):
+def test_a_mistake_is_rejected_before_anything_runs(fields, reason):
     resolve(with_mark())
-    with pytest.raises(PlanError) as refusal:
+    with pytest.raises(PlanError) as rejection:
         resolve(fields)
-    assert reason in str(refusal.value)
+    assert reason in str(rejection.value)
 
 
 def test_cleanup_quotes_no_output_because_it_does_not_know_the_secrets_of_the_run(monkeypatch):

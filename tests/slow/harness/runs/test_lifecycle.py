@@ -114,7 +114,7 @@ def test_every_setting_reaches_the_system_and_the_command_that_repeats_the_run()
     assert resolve(test.plan, system=test.system).system.lifecycle == lifecycle
 
 
-def test_a_malformed_pattern_is_refused_before_the_run():
+def test_a_malformed_pattern_is_rejected_before_the_run():
     with pytest.raises(PlanError, match="--harmless-log must be a regular expression"):
         resolve({"options": {"harmless_log": "("}})
 
@@ -131,7 +131,7 @@ def test_a_malformed_pattern_is_refused_before_the_run():
         ({"normal_exits": "1" * 5000}, "from 0 to 255"),
     ],
 )
-def test_a_value_that_would_accuse_every_server_or_means_nothing_is_refused(options, words):
+def test_a_value_that_would_accuse_every_server_or_means_nothing_is_rejected(options, words):
     with pytest.raises(PlanError, match=words):
         resolve({"options": options})
 

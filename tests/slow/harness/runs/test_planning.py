@@ -25,6 +25,6 @@ def parse_test(*argv):
         ),
     ],
 )
-def test_a_plan_that_cannot_be_run_is_refused_before_anything_starts(argv, complaint):
+def test_a_plan_that_cannot_be_run_is_rejected_before_anything_starts(argv, complaint):
     with pytest.raises(PlanError, match=complaint):
         parse_test(*argv)

@@ -44,7 +44,7 @@ def test_a_system_that_keeps_its_guarantee_runs_to_the_end(tmp_path, capsys):
     assert json.loads(capsys.readouterr().out)["truncated"] == ""
 
 
-def test_a_workload_that_is_checked_afterwards_only_is_refused(tmp_path, capsys):
+def test_a_workload_that_is_checked_afterwards_only_is_rejected(tmp_path, capsys):
     assert main(["run", "--workload", "lock", "--stop-on-violation", "--store", str(tmp_path)]) == 254
     assert "leave out --stop-on-violation" in capsys.readouterr().err
 

@@ -71,9 +71,9 @@ from splitbrain.system_under_test.leader_follower.client import StoreClient
 
 @pytest.fixture(autouse=True)
 def dead(monkeypatch):
-    async def refuse(client, op):
+    async def reject(client, op):
         return op.fail("unreachable")
-    monkeypatch.setattr(StoreClient, "invoke", refuse)
+    monkeypatch.setattr(StoreClient, "invoke", reject)
 
 @simulate(nodes=3, time_limit_s=0.5, quiet_s=0.1, seeds=1, nemesis=())
 def test_nothing_is_broken(checked):
@@ -88,7 +88,7 @@ def test_a_dead_system_does_not_pass(tmp_path):
     assert "operations succeeded" in output
 
 
-def test_a_simulated_test_that_takes_no_run_is_refused(tmp_path):
+def test_a_simulated_test_that_takes_no_run_is_rejected(tmp_path):
     (tmp_path / "test_it.py").write_text(
         "from splitbrain import simulate\n\n@simulate(nodes=3)\ndef test_it():\n    pass\n"
     )

@@ -64,7 +64,7 @@ def test_nothing_is_found_where_nothing_is_planted(setting):
 
 
 def _expected(setting):
-    """Where disks misread, nodes refuse to start: then it is not proven that the fault was healed."""
+    """Where disks misread, nodes reject to start: then it is not proven that the fault was healed."""
     return {"untested", "valid"} if "misread" in setting else {"valid"}
 
 

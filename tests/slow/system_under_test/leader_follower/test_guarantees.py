@@ -115,7 +115,7 @@ def test_each_of_the_ten_dangers_is_the_reason_of_some_row_and_every_row_has_a_r
         assert not guarantee.reason.endswith(".")
 
 
-def test_a_configuration_that_the_server_refuses_is_not_possible() -> None:
+def test_a_configuration_that_the_server_rejects_is_not_possible() -> None:
     assert not GUARANTEES.possible(SAFE | {"read": "lease"})
     assert not GUARANTEES.possible(SAFE | {"election": "none", "lease": "monotonic"})
     assert GUARANTEES.possible(SAFE | {"read": "lease", "lease": "wall"})

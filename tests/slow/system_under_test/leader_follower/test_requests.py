@@ -107,7 +107,7 @@ def apply(store, command):
 
 
 @SEEDS
-def test_a_mutated_request_is_refused_or_can_be_applied(seeds):
+def test_a_mutated_request_is_rejected_or_can_be_applied(seeds):
     refused = applied = 0
     store = store_with_every_kind_of_object()
     for seed in seeds:
@@ -131,7 +131,7 @@ def test_a_mutated_request_is_refused_or_can_be_applied(seeds):
 
 
 @SEEDS
-def test_a_mutated_message_is_refused_or_can_be_applied(seeds):
+def test_a_mutated_message_is_rejected_or_can_be_applied(seeds):
     refused = applied = 0
     store = store_with_every_kind_of_object()
     for seed in seeds:

@@ -33,7 +33,7 @@ KIND_OF = {
 
 
 class RefusedError(Exception):
-    """The model refuses a command. The arguments are its answer: (error, value)."""
+    """The model rejects a command. The arguments are its answer: (error, value)."""
 
 
 class ReferenceModel:

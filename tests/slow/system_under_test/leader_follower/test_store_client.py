@@ -56,7 +56,7 @@ def test_a_node_that_is_down_is_a_failure_and_another_is_asked_next():
     assert [node for node, _ in requests] == ["n2", "n2"]
 
 
-def test_a_refusal_that_names_the_leader_is_followed_and_remembered():
+def test_a_rejection_that_names_the_leader_is_followed_and_remembered():
     ops, requests = run_client({"n1": refused("not-leader", "n3"), "n3": OK}, ops=2)
     assert [(op.type, op.node) for op in ops] == [("ok", "n3")] * 2
     assert [node for node, _ in requests] == ["n1", "n3", "n3"]
@@ -139,7 +139,7 @@ def test_a_client_that_is_cancelled_during_a_request_closes_at_once():
     idle_time.run(run())
 
 
-def test_an_unknown_operation_is_refused_before_it_is_sent():
+def test_an_unknown_operation_is_rejected_before_it_is_sent():
     (op,), requests = run_client(OK, "format")
     assert (op.type, op.error) == ("fail", "bad-request: this store has no operation 'format'")
     assert requests == []
@@ -191,7 +191,7 @@ def test_a_malformed_answer_leaves_a_write_indeterminate(broken):
 
 
 @pytest.mark.parametrize("value", ["x" * (1 << 20), float("nan")])
-def test_a_value_that_cannot_be_encoded_is_refused_before_it_is_sent(value):
+def test_a_value_that_cannot_be_encoded_is_rejected_before_it_is_sent(value):
     (op,), requests = run_client(OK, value=value)
     assert (op.type, requests) == ("fail", [])
     assert op.error.startswith("bad-request: ")

@@ -93,7 +93,7 @@ def test_a_rejection_by_the_state_machine_settles_an_indeterminate_request():
     assert len(requests) == 3
 
 
-def test_a_refusal_of_the_first_attempt_is_final():
+def test_a_rejection_of_the_first_attempt_is_final():
     (op,), requests = run_client({"status": "refused", "error": "busy", "leader": None})
     assert op.type == "fail"
     assert op.error == "busy"

@@ -228,7 +228,7 @@ def frame(value):
     return len(data).to_bytes(4, "big") + data
 
 
-def test_a_full_disk_refuses_writes_until_there_is_room_and_reads_go_on():
+def test_a_full_disk_rejects_writes_until_there_is_room_and_reads_go_on():
     async def run():
         async with LoopCluster(count=1) as cluster:
             client = cluster.client()

@@ -70,7 +70,7 @@ def test_a_product_does_not_hide_its_client_library(tmp_path: Path, monkeypatch:
     assert 'riak = "riak_system:SYSTEM"' in (tmp_path / "riak" / "pyproject.toml").read_text()
 
 
-def test_names_that_cannot_be_used_are_refused(
+def test_names_that_cannot_be_used_are_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)

@@ -61,7 +61,7 @@ def test_an_answer_can_be_declared_an_error(ending, name, check):
         [{"op": "delete"}, {"op": "get", "result": "", "found": True}],
     ],
 )
-def test_an_answer_that_no_model_checks_is_refused_with_an_option_that_keeps_the_reads(operations, check):
+def test_an_answer_that_no_model_checks_is_rejected_with_an_option_that_keeps_the_reads(operations, check):
     code, text = check([PUT, *operations, GET])
     assert code == 254
     assert check([PUT, *operations, GET], *re.search(r"--names \S+", text)[0].split())[0] == 1

@@ -76,7 +76,7 @@ def test_a_number_is_kept_exactly_or_as_it_is_written(text, value):
     assert parsed == value
 
 
-def test_a_number_longer_than_python_takes_is_refused():
+def test_a_number_longer_than_python_takes_is_rejected():
     with pytest.raises(EdnError, match="a number of 5,000 digits"):
         read_edn("9" * 5_000)
 

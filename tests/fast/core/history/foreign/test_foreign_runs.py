@@ -80,7 +80,7 @@ LAGGING_SET = as_edn(
 )
 
 
-def test_a_set_without_a_hint_is_refused_with_its_candidates(check):
+def test_a_set_without_a_hint_is_rejected_with_its_candidates(check):
     code, error = check({"history.edn": LAGGING_SET})
     assert code == 254
     assert "set-full or set-final or eventual-set" in error
@@ -97,7 +97,7 @@ def test_the_figures_of_the_results_tell_the_model(check):
     assert check({"history.edn": LAGGING_SET, "results.edn": "{:valid? true, :stable-count 1}"})[0] == 0
 
 
-def test_echo_is_refused_as_having_nothing_to_check(check):
+def test_echo_is_rejected_as_having_nothing_to_check(check):
     code, error = check({"history.edn": as_edn(operation(0, "echo", '"hi"'))})
     assert code == 254
     assert "line 1: this is Maelstrom's echo workload" in error

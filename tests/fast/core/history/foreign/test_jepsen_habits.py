@@ -195,7 +195,7 @@ def test_the_counterexample_has_the_fault_and_the_lines_of_the_file(check):
     assert "step 3 is in lines 6 and 7; step 4 is in lines 8 and 9" in text
 
 
-def test_a_log_with_two_runs_is_refused_at_the_second(check):
+def test_a_log_with_two_runs_is_rejected_at_the_second(check):
     run = "INFO [main] jepsen.core: Running test:\n" + as_table(FINE, "INFO [worker] jepsen.util: ")
     code, text = check({"jepsen.log": run + run})
     assert code == 254
@@ -225,7 +225,7 @@ def test_a_directory_of_runs_names_its_newest_and_follows_latest(check, tmp_path
     assert check({})[0] == 1
 
 
-def test_a_run_in_the_binary_format_is_refused_as_that(check):
+def test_a_run_in_the_binary_format_is_rejected_as_that(check):
     assert "binary format" in check({"test.jepsen": "JEPSEN\0"})[1]
 
 

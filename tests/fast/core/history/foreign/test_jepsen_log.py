@@ -45,13 +45,13 @@ def test_faults_keep_their_process(tmp_path):
     assert read(tmp_path, LOG).events[2].process == "nemesis"
 
 
-def test_a_value_that_is_no_edn_is_refused_with_its_line(tmp_path):
+def test_a_value_that_is_no_edn_is_rejected_with_its_line(tmp_path):
     broken_log = LOG.replace(":invoke\t:write\t1", ":invoke\t:write\t)")
     with pytest.raises(HistoryError, match=r"etcd\.log, line 2: its value is not EDN"):
         read(tmp_path, broken_log)
 
 
-def test_a_completion_that_fits_nothing_that_runs_is_refused(tmp_path):
+def test_a_completion_that_fits_nothing_that_runs_is_rejected(tmp_path):
     lines = ("0\t:invoke\t:write\t3", "0\t:ok\t:read\t3", "0\t:ok\t:read\t3")
     with pytest.raises(HistoryError, match="line 2: process 0 invoked write and completes read"):
         read(tmp_path, "".join(f"INFO  jepsen.util - {line}\n" for line in lines))
@@ -92,7 +92,7 @@ def test_the_table_and_the_logs_of_all_years_give_the_same_history(prefix, end, 
     assert history.events[4].error.startswith("indeterminate: 5xx }")
 
 
-def test_a_table_with_a_line_that_is_no_event_is_refused(tmp_path):
+def test_a_table_with_a_line_that_is_no_event_is_rejected(tmp_path):
     with pytest.raises(HistoryError, match="line 2: found hello; wanted a process"):
         read(tmp_path, "0\t:invoke\t:write\t1\nhello\n0\t:ok\t:write\t1\n")
 
@@ -103,6 +103,6 @@ def test_a_log_that_is_cut_off_inside_a_value_keeps_the_lines_before(tmp_path):
     assert "cut off inside line 2" in history.truncated
 
 
-def test_a_log_without_operations_is_refused(tmp_path):
+def test_a_log_without_operations_is_rejected(tmp_path):
     with pytest.raises(HistoryError, match="line 2: this log of Jepsen ends before any operation"):
         read(tmp_path, "2024-01-06 15:07:51,693{GMT}\tINFO\t[main] jepsen.core: Command line:\nlein run test\n")

@@ -80,7 +80,7 @@ def test_a_plan_is_a_nightly_of_one_run() -> None:
         ("= 3", "does not describe a nightly run"),
     ],
 )
-def test_an_invalid_file_is_refused_with_the_reason(text: str, message: str, tmp_path: Path) -> None:
+def test_an_invalid_file_is_rejected_with_the_reason(text: str, message: str, tmp_path: Path) -> None:
     path = tmp_path / "nightly.toml"
     path.write_text(text, encoding="utf-8")
     with pytest.raises(PlanError, match=message):
@@ -88,7 +88,7 @@ def test_an_invalid_file_is_refused_with_the_reason(text: str, message: str, tmp
 
 
 @pytest.mark.parametrize("word", ["--twice", "--runs=2", "--base-image=x", str(ROOT / "examples" / "all-faults.toml")])
-def test_an_argument_that_a_nightly_cannot_honour_is_refused(word: str) -> None:
+def test_an_argument_that_a_nightly_cannot_honour_is_rejected(word: str) -> None:
     with pytest.raises(UsageError, match="does not take"):
         list_plans(read_nightly(ROOT / "examples" / "nightly.toml"), [word], 1)
 
@@ -123,7 +123,7 @@ def test_a_dry_nightly_lists_its_runs_and_hunts_and_starts_none(tmp_path: Path, 
         ('plans = ["misspelt.toml"]', 'with plan = "FILE"'),
     ],
 )
-def test_a_dry_nightly_refuses_mistakes(
+def test_a_dry_nightly_rejects_mistakes(
     nightly: str, message: str, tmp_path: Path, capsys: pytest.CaptureFixture
 ) -> None:
     (tmp_path / "misspelt.toml").write_text("nodse = 3")

@@ -225,13 +225,13 @@ def test_official_and_recipe_forbid_a_fall_back(caplog: pytest.LogCaptureFixture
 
 
 @pytest.mark.parametrize("version", ["7", "latest", "stable"])
-def test_a_version_that_does_not_say_which_release_runs_is_refused(version: str) -> None:
+def test_a_version_that_does_not_say_which_release_runs_is_rejected(version: str) -> None:
     with pytest.raises(PlanError, match=r"does not say which release to test: name one, such as some-store@7\.0\.15"):
         make_product(**{"7.0.15": RECIPE}).at(version)
 
 
 @pytest.mark.parametrize("name", ["redis@8", "redis@8-alpine", "mongodb@7", "mysql@9", "etcd@4"])
-def test_a_bare_major_version_is_refused_without_a_recipe_too(name: str) -> None:
+def test_a_bare_major_version_is_rejected_without_a_recipe_too(name: str) -> None:
     with pytest.raises(PlanError, match="does not say which release to test"):
         registry.load("systems", name)
 
@@ -430,11 +430,11 @@ def test_no_engine_is_one_sentence_with_the_remedy(use, monkeypatch: pytest.Monk
 
 
 def test_a_socket_that_may_not_be_used_is_told_apart(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(*_: object) -> None:
+    def reject(*_: object) -> None:
         raise PermissionError(13, "Permission denied")
 
     monkeypatch.setenv("DOCKER_HOST", "unix:///run/engine.sock")
-    monkeypatch.setattr("socket.socket.connect", refuse)
+    monkeypatch.setattr("socket.socket.connect", reject)
     with pytest.raises(InfrastructureError, match=r"^You may not use the Docker engine at /run/engine\.sock\. Join"):
         use_engine()
 

@@ -18,7 +18,7 @@ import pytest
 from splitbrain.harness.environments.simulation import spinning
 from splitbrain.harness.environments.simulation.clock import EPOCH_NS
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.environments.simulation.refusals import RefusedCallError
+from splitbrain.harness.environments.simulation.rejections import RefusedCallError
 from splitbrain.harness.environments.simulation.world import World
 from tests.support.little import ProgramSystem, simulate
 
@@ -107,7 +107,7 @@ REFUSED = {
     "socket.socket": lambda: socket.socket(),
     "os.open": lambda: os.open("somewhere", os.O_RDONLY),
     "pathlib.Path.unlink": lambda: Path("somewhere").unlink(),
-    "open('somewhere', 'w')": lambda: open("somewhere", "w"),  # noqa: PTH123, SIM115 - the call that is refused
+    "open('somewhere', 'w')": lambda: open("somewhere", "w"),  # noqa: PTH123, SIM115 - the call that is rejected
     "pathlib.Path.write_bytes": lambda: Path("somewhere").write_bytes(b""),
     "loop.add_reader": lambda: asyncio.get_running_loop().add_reader(0, print),
 }
@@ -126,7 +126,7 @@ def test_a_refused_call_ends_the_run_and_names_the_line_even_if_the_server_swall
 
     with pytest.raises(RefusedCallError) as caught:
         after += in_a_node(act)
-    assert str(caught.value).startswith(f"{call} is refused in a simulated run (test_sim_guard.py:"), caught.value
+    assert str(caught.value).startswith(f"{call} is rejected in a simulated run (test_sim_guard.py:"), caught.value
     assert after == []
     assert list(tmp_path.iterdir()) == []
 
@@ -177,9 +177,9 @@ def test_the_harness_and_its_clients_use_the_real_standard_library(tmp_path):
     assert wall_time == pytest.approx(time.time(), abs=3600)
 
 
-def test_a_refusal_names_the_callers_line_when_splitbrain_is_in_site_packages():
-    path = "/venv/site-packages/splitbrain/harness/environments/simulation/refusals.py"
-    installed = {"__file__": path, "__name__": "refusals"}
+def test_a_rejection_names_the_callers_line_when_splitbrain_is_in_site_packages():
+    path = "/venv/site-packages/splitbrain/harness/environments/simulation/rejections.py"
+    installed = {"__file__": path, "__name__": "rejections"}
     exec(compile(Path(inspect.getfile(RefusedCallError)).read_text(encoding="utf-8"), path, "exec"), installed)
-    with pytest.raises(NotImplementedError, match=r"os\.fork is refused in a simulated run \(test_sim_guard\.py:"):
-        installed["refuse"]("os.fork")
+    with pytest.raises(NotImplementedError, match=r"os\.fork is rejected in a simulated run \(test_sim_guard\.py:"):
+        installed["reject"]("os.fork")

@@ -264,7 +264,7 @@ def test_a_lossy_world_is_lossy_everywhere():
     assert answer == b"hello\n"
 
 
-def test_a_link_to_an_unknown_node_is_refused():
+def test_a_link_to_an_unknown_node_is_rejected():
     async def test(cluster, loop):
         for command in (cluster.net.clog([("n1", "n9")]), cluster.net.shape({("n1", "control"): LinkShape(loss=1)})):
             with pytest.raises(ValueError, match="is no node"):

@@ -14,7 +14,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from splitbrain.harness.environments.simulation.loop import SimLoop
-from splitbrain.harness.environments.simulation.refusals import DeadlockError, RefusedCallError, SimulationError
+from splitbrain.harness.environments.simulation.rejections import DeadlockError, RefusedCallError, SimulationError
 from splitbrain.randomness.streams import Streams
 from tests.support.little import run
 
@@ -253,7 +253,7 @@ def test_another_thread_cannot_schedule():
         thread.join()
         return caught
 
-    assert "from another thread is refused" in run(main)[0][0]
+    assert "from another thread is rejected" in run(main)[0][0]
 
 
 @pytest.mark.parametrize(
@@ -266,15 +266,15 @@ def test_another_thread_cannot_schedule():
         ("set_task_factory", (asyncio.Task,)),
     ],
 )
-def test_real_io_is_refused_by_name(call, arguments):
+def test_real_io_is_rejected_by_name(call, arguments):
     async def main(loop):
-        with pytest.raises(RefusedCallError, match=rf"loop.{call} is refused in a simulated run \(test_sim_loop.py:"):
+        with pytest.raises(RefusedCallError, match=rf"loop.{call} is rejected in a simulated run \(test_sim_loop.py:"):
             getattr(loop, call)(*arguments)
 
     run(main)
 
 
-def test_tls_is_refused():
+def test_tls_is_rejected():
     async def main(loop):
         with pytest.raises(RefusedCallError, match="create_connection with ssl"):
             await asyncio.open_connection("n1", 1, ssl=True)
@@ -382,7 +382,7 @@ def test_contexts_are_those_of_the_scheduling_code():
     assert run(main)[0] == ["outer", "none"]
 
 
-def test_a_closed_loop_refuses_work():
+def test_a_closed_loop_rejects_work():
     _, loop = run(lambda loop: asyncio.sleep(0))
     with pytest.raises(RuntimeError, match="closed"):
         loop.call_soon(print)

@@ -308,7 +308,7 @@ def test_probes_see_each_direction_of_a_cut_and_the_healing():
     assert simulate(echo, test) == [all_pass, [False, True, True], [True, False, False], all_pass]
 
 
-def test_a_cut_of_an_unknown_node_is_refused():
+def test_a_cut_of_an_unknown_node_is_rejected():
     async def test(cluster, loop):
         for host in ("n9", "control"):
             with pytest.raises(ValueError, match=f"'{host}' is no node"):

@@ -152,6 +152,6 @@ def test_a_world_is_parsed_from_strings():
         ({"pct_depth": 0}, "pct_depth must be above zero"),
     ],
 )
-def test_an_invalid_world_is_refused(fields, message):
+def test_an_invalid_world_is_rejected(fields, message):
     with pytest.raises(PlanError, match=message):
         read_world(fields)

@@ -202,7 +202,7 @@ def test_a_power_loss_exposes_a_lying_sync():
     assert lost("lying-fsync") > 50
 
 
-def test_unsupported_disk_faults_and_memory_limits_are_refused():
+def test_unsupported_disk_faults_and_memory_limits_are_rejected():
     async def test(cluster, loop):
         with pytest.raises(InfrastructureError, match="disk fault 'melted'; choose from full"):
             await cluster.disks.break_disk("n1", "melted")

@@ -23,7 +23,7 @@ def test_a_machine_has_a_host_and_perhaps_user_and_port(text, machine):
 
 
 @pytest.mark.parametrize("text", ["", "-oProxyCommand=x", "a b", "a;b", "host:99999", "@host", "host:", "$(x)"])
-def test_an_invalid_machine_is_refused(text):
+def test_an_invalid_machine_is_rejected(text):
     with pytest.raises(UsageError, match="is not a valid machine"):
         parse_machine(text)
 
@@ -39,7 +39,7 @@ def test_a_broken_line_of_a_file_is_named(tmp_path):
         read_machines(tmp_path / "machines")
 
 
-def test_an_empty_file_and_a_missing_one_are_refused(tmp_path):
+def test_an_empty_file_and_a_missing_one_are_rejected(tmp_path):
     (tmp_path / "machines").write_text("# nobody\n")
     with pytest.raises(UsageError, match="there is no machine in it"):
         read_machines(tmp_path / "machines")
@@ -63,7 +63,7 @@ def test_options_set_the_machines_and_the_login(tmp_path):
     assert access.keys == (Path("/k1"), Path("/k2"))
 
 
-def test_an_environment_without_machines_or_with_unreadable_files_is_refused_before_it_starts(tmp_path):
+def test_an_environment_without_machines_or_with_unreadable_files_is_rejected_before_it_starts(tmp_path):
     environment = SshEnvironment()
     assert "no machines" in (environment.refused({}) or "")
     assert "known hosts cannot be read" in (environment.refused({"machines": "a", "known_hosts": "/nowhere"}) or "")

@@ -118,19 +118,19 @@ def test_every_kind_is_drawn_however_short_the_run(combine, time_limit_s, interv
 def test_a_refused_fault_operation_is_retried(verb, error):
     """A partition whose links have no power cannot be healed; it must not stay for the rest of the run."""
     script = build_script([PlannedFault(kind="partition", at_s=1.0, duration_s=1.0)], overlap=True)
-    refusals = 2
+    rejections = 2
     done = []
 
     def answer(op):
-        nonlocal refusals
-        if op.process == NEMESIS and op.f == f"{verb}-partition" and refusals:
-            refusals -= 1
+        nonlocal rejections
+        if op.process == NEMESIS and op.f == f"{verb}-partition" and rejections:
+            rejections -= 1
             return op.fail(error), 0
         done.append(op.f)
         return op.ok(), 0
 
     history = simulate(nemesis(script), answer)
-    assert refusals == 0
+    assert rejections == 0
     assert done == ["start-partition", "stop-partition"], history
 
 
@@ -140,13 +140,13 @@ def test_kinds_that_may_overlap_keep_their_own_time():
     assert [fault.at_s for fault in both if fault.kind == "kill"] == kills
 
 
-def play(script, slow_s, refusals=None):
-    """The (seconds, f) of each invocation. `slow_s` says how long an operation takes, `refusals` which ones fail."""
-    refusals = list(refusals or ())
+def play(script, slow_s, rejections=None):
+    """The (seconds, f) of each invocation. `slow_s` says how long an operation takes, `rejections` which ones fail."""
+    rejections = list(rejections or ())
 
     def answer(op):
-        if refusals and refusals[0] == op.value["planned"] and op.f.startswith("start-"):
-            refusals.pop(0)
+        if rejections and rejections[0] == op.value["planned"] and op.f.startswith("start-"):
+            rejections.pop(0)
             return op.fail("no-target: the cluster has no leader"), 0
         return op.ok(), round(slow_s.get(op.f, 0) * 1e9)
 
@@ -171,9 +171,9 @@ def test_a_slow_fault_does_not_shorten_the_pause_after_it():
     assert starts == [(1.0, "start-kill"), (7.0, "start-kill"), (13.0, "start-kill")]
 
 
-@pytest.mark.parametrize(("refusals", "stops"), [(2, 2), (3, 1)])
-def test_a_fault_without_a_target_waits_as_long_as_an_election_may_take(refusals, stops):
-    events = play(build_script(KILLS[:2], elect_s=1.0), {}, [1] * refusals)
+@pytest.mark.parametrize(("rejections", "stops"), [(2, 2), (3, 1)])
+def test_a_fault_without_a_target_waits_as_long_as_an_election_may_take(rejections, stops):
+    events = play(build_script(KILLS[:2], elect_s=1.0), {}, [1] * rejections)
     assert [at_s for at_s, f in events if f == "start-kill"] == [1.0, 3.0, 3.5, 4.0]
     assert sum(f == "stop-kill" for _, f in events) == stops
 

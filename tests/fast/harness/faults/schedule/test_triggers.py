@@ -1,4 +1,4 @@
-"""Triggers: what counts towards them, and what is refused because it would never come."""
+"""Triggers: what counts towards them, and what is rejected because it would never come."""
 
 import pytest
 
@@ -82,7 +82,7 @@ def test_without_node_events_a_polled_leader_change_counts_as_an_election():
     assert len(announced) == 1
 
 
-def test_a_trigger_on_an_unreported_event_is_refused():
+def test_a_trigger_on_an_unreported_event_is_rejected():
     faults = [PlannedFault(kind="kill", after=Trigger("append"))]
     check_triggers(faults, EVENTS, observed=True)
     with pytest.raises(PlanError, match="'append', which is not reported here"):

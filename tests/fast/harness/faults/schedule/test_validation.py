@@ -1,4 +1,4 @@
-"""Targets that a workload cannot have are refused beforehand."""
+"""Targets that a workload cannot have are rejected beforehand."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ AIMED = (
 
 
 @pytest.mark.parametrize("plan", AIMED)
-def test_the_lock_holder_is_refused_where_nobody_takes_locks(plan: Plan) -> None:
+def test_the_lock_holder_is_rejected_where_nobody_takes_locks(plan: Plan) -> None:
     with pytest.raises(PlanError, match=r"^The target 'lock-holder' needs .* 'register' takes none"):
         check_targets(plan, {"read", "write"})
     check_targets(plan, {"acquire", "release"})
@@ -28,7 +28,7 @@ def test_an_unused_target_is_not_checked() -> None:
     check_targets(Plan(target="lock-holder", faults=(PlannedFault(kind="kill", target="all"),)), {"read"})
 
 
-def test_the_holder_of_a_lease_is_refused_where_there_is_none() -> None:
+def test_the_holder_of_a_lease_is_rejected_where_there_is_none() -> None:
     system = System()
     plan = Plan(nemesis=("kill",), target="lease-holder")
     with pytest.raises(PlanError, match="has no lease"):

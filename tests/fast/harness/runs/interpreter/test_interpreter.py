@@ -1,4 +1,4 @@
-"""The interpreter with clients that answer, refuse, raise, hang and lie."""
+"""The interpreter with clients that answer, reject, raise, hang and lie."""
 
 import asyncio
 from collections import Counter
@@ -117,10 +117,10 @@ def test_an_indeterminate_outcome_retires_the_process_and_its_client(tmp_path):
 
 
 def test_a_failure_keeps_the_process(tmp_path):
-    async def refuse(op):
+    async def reject(op):
         return op.fail("not-leader")
 
-    _, events = run_interpreter(tmp_path, refuse, clients(limit(4, repeat(READ))), concurrency=1)
+    _, events = run_interpreter(tmp_path, reject, clients(limit(4, repeat(READ))), concurrency=1)
     assert {op.process for op in events} == {0}
 
 
@@ -146,10 +146,10 @@ def test_a_client_that_cannot_be_opened_fails_the_operation(tmp_path):
     async def main():
         harness = Harness(tmp_path, succeed)
 
-        def refuse(worker, process):
+        def reject(worker, process):
             raise ConnectionRefusedError("nobody there")
 
-        harness.interpreter._open_client = refuse
+        harness.interpreter._open_client = reject
         return await harness.run(clients(limit(2, repeat(READ))))
 
     events = idle_time.run(main())
@@ -325,7 +325,7 @@ def test_a_log_line_is_recorded_but_not_executed(tmp_path):
     assert len(pair(events)) == 1
 
 
-def test_an_operation_for_a_busy_process_is_refused(tmp_path):
+def test_an_operation_for_a_busy_process_is_rejected(tmp_path):
     class WrongGenerator:
         def op(self, ctx):
             return Op(f="read", process=0, time=ctx.time_ns), self

@@ -129,7 +129,7 @@ def test_a_number_of_nodes_with_which_the_system_serves_nobody_is_drawn_no_more(
     swarm.learn(plan, usual, RoundFacts(has_served=True), is_decided=False)
     plan, single = next((plan, round_draw) for plan, round_draw in draw(swarm, 8) if plan.nodes == 1)
     assert single.has_other_size
-    swarm.learn(plan, single, RoundFacts(refuses_size=True), is_decided=False)
+    swarm.learn(plan, single, RoundFacts(rejects_size=True), is_decided=False)
     assert {plan.nodes for plan, _ in draw(swarm, 20)} == {3, 5}
     assert "--nodes 1" in " ".join(swarm.describe_lessons())
 

@@ -49,7 +49,7 @@ class Tunnelled:
         accepted.settimeout(WAIT_S)
         return client, accepted
 
-    def is_refused(self) -> bool:
+    def is_rejected(self) -> bool:
         try:
             socket.create_connection(self.here, WAIT_S).close()
         except ConnectionRefusedError:
@@ -94,13 +94,13 @@ def read_all(connection: socket.socket) -> bytes:
         return file.read()
 
 
-def test_a_port_refuses_connections_unless_the_server_listens(tunnelled: Tunnelled) -> None:
-    assert tunnelled.is_refused()
+def test_a_port_rejects_connections_unless_the_server_listens(tunnelled: Tunnelled) -> None:
+    assert tunnelled.is_rejected()
     for _ in range(2):
         server = tunnelled.listen()
         tunnelled.connect(server)
         server.close()
-        assert eventually(tunnelled.is_refused)
+        assert eventually(tunnelled.is_rejected)
     assert tunnelled.tunnel.failure == ""
 
 
@@ -158,7 +158,7 @@ def test_a_tunnel_whose_other_end_dies_says_so_and_resets_its_clients(tunnelled:
     with pytest.raises(ConnectionResetError):
         client.recv(1)
     assert tunnelled.tunnel.failure.startswith("n1: the tunnel to it has failed: ")
-    assert tunnelled.is_refused()
+    assert tunnelled.is_rejected()
 
 
 def test_a_port_keeps_its_number_unless_it_is_taken() -> None:

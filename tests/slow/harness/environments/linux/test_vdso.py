@@ -47,7 +47,7 @@ def test_the_clock_functions_of_this_kernel_are_found_and_there_is_room_at_the_e
     assert max(places.values()) < place
 
 
-def test_a_vdso_without_room_or_without_the_functions_is_refused() -> None:
+def test_a_vdso_without_room_or_without_the_functions_is_rejected() -> None:
     image = own_image()
     with pytest.raises(ClockError, match="no room at its end"):
         find_room(image, bytes(len(image)))

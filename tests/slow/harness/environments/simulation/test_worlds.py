@@ -122,7 +122,7 @@ def test_a_hunt_names_the_first_step_that_differs_though_no_client_saw_it(monkey
         (("--world", "loss"), "must be name=value, with commas between them, not 'loss'"),
     ],
 )
-def test_an_invalid_world_is_refused_before_anything_starts(words, message, tmp_path, capsys):
+def test_an_invalid_world_is_rejected_before_anything_starts(words, message, tmp_path, capsys):
     assert main(["run", *words, "--store", str(tmp_path)]) == 254
     assert message in capsys.readouterr().err
     assert list(tmp_path.iterdir()) == []

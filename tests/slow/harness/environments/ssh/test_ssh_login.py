@@ -91,14 +91,14 @@ def test_a_key_with_a_passphrase_must_be_loaded_into_the_agent(server, home):
         echo(server, SshSettings(keys=(locked,), agent=False))
 
 
-def test_a_host_that_is_not_known_is_refused_with_the_command_that_makes_it_known(server, home):
+def test_a_host_that_is_not_known_is_rejected_with_the_command_that_makes_it_known(server, home):
     key = write_key(home / "mine", server.authorized_key)
     with pytest.raises(InfrastructureError, match=r"not known .*ssh-keyscan -p \d+ 127\.0\.0\.1"):
         echo(server, SshSettings(keys=(key,), agent=False))
     assert server.received == []
 
 
-def test_a_host_with_another_key_than_the_known_one_is_refused(server, home):
+def test_a_host_with_another_key_than_the_known_one_is_rejected(server, home):
     trust_host(home, server)
     server.host_key = paramiko.ECDSAKey.generate()
     key = write_key(home / "mine", server.authorized_key)

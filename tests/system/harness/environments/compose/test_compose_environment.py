@@ -170,14 +170,14 @@ def test_a_mistyped_service_is_a_mistake_in_the_plan_and_one_that_does_not_run_i
 
 def test_of_two_runs_that_start_together_one_is_told_to_wait(project: Any) -> None:
     _, options, _ = project
-    refusals = []
+    rejections = []
 
     async def run(run_id: str, is_over: asyncio.Event) -> None:
         try:
             async with ComposeEnvironment(None).cluster(Sleeper(), ("n1", "n2"), options, run_id):
                 await asyncio.wait_for(is_over.wait(), 60)
         except InfrastructureError as error:
-            refusals.append(str(error))
+            rejections.append(str(error))
             is_over.set()
 
     async def main() -> None:
@@ -185,8 +185,8 @@ def test_of_two_runs_that_start_together_one_is_told_to_wait(project: Any) -> No
         await asyncio.gather(run(f"{RUN_ID}-1", is_over), run(f"{RUN_ID}-2", is_over))
 
     asyncio.run(main())
-    [refusal] = refusals
-    assert refusal.endswith("is testing these containers; wait until it ends.")
+    [rejection] = rejections
+    assert rejection.endswith("is testing these containers; wait until it ends.")
 
 
 def test_all_containers_restart_at_once(project: Any, tmp_path: Path) -> None:

@@ -188,7 +188,7 @@ def test_a_node_has_a_new_boot_id_after_a_power_failure_and_not_after_a_kill(bre
 
 
 def test_a_disk_becomes_read_only_under_a_program_that_writes(breakable: Up) -> None:
-    """Remounting is refused then, so the file system is made to meet an error instead, and mounted anew afterwards."""
+    """Remounting is rejected then, so the file system is made to meet an error instead, and mounted anew afterwards."""
     disks = breakable.cluster.disks
     assert isinstance(disks, BreaksDisks)
     hold = f"exec 3>{DATA}/held; sleep 60"

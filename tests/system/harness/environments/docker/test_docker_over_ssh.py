@@ -107,7 +107,7 @@ def test_too_few_ssh_sessions_are_reported_with_the_remedy(remote_env: dict[str,
     assert "Traceback" not in done.stderr
 
 
-def test_an_engine_with_an_unknown_host_key_is_refused(remote_env: dict[str, str], tmp_path: Path) -> None:
+def test_an_engine_with_an_unknown_host_key_is_rejected(remote_env: dict[str, str], tmp_path: Path) -> None:
     (tmp_path / ".ssh" / "known_hosts").write_text("")
     done = splitbrain(remote_env, "run", "--on", "docker", "--nemesis", "none", "--nodes", "1", "--time-limit", "1")
     assert done.returncode == 255

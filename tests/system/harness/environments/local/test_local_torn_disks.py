@@ -288,7 +288,7 @@ def test_a_tracer_that_does_not_detach_is_killed(tmp_path: Path) -> None:
 
 
 @pytest.mark.strace
-def test_faults_that_trace_are_refused_beside_crash_points() -> None:
+def test_faults_that_trace_are_rejected_beside_crash_points() -> None:
     environment = LocalEnvironment()
     assert TRACER not in environment.lacking({})
     environment.needs = frozenset({CRASH_POINTS})

@@ -134,7 +134,7 @@ def test_a_dead_machine_is_named_and_the_others_are_cleaned(
         engine("unpause", machines.names["n2"])
 
 
-def test_a_machine_in_use_is_refused_and_can_be_cleaned(machines: Machines) -> None:
+def test_a_machine_in_use_is_rejected_and_can_be_cleaned(machines: Machines) -> None:
     machines.shell("n1", "sh", "-c", "mkdir -p /opt/splitbrain && echo earlier-run >/opt/splitbrain/run")
     machines.shell("n1", "mkdir", "/opt/splitbrain.77")  # of one that was killed while it prepared the machine
     with pytest.raises(InfrastructureError, match=r"n1 \(.*\): in use by the run earlier-run"):
@@ -181,7 +181,7 @@ def test_connections_that_are_cut_at_random_do_no_harm(machines: Machines) -> No
     assert sum(cut) >= 5
 
 
-def test_too_few_machines_or_a_system_that_is_not_installed_are_refused(machines: Machines) -> None:
+def test_too_few_machines_or_a_system_that_is_not_installed_are_rejected(machines: Machines) -> None:
     with pytest.raises(PlanError, match="1 machines for 3 nodes"):
         with_cluster(replace(machines, options=machines.options | {"machines": "root@10.0.0.1"}), None)
     absent = Installed()

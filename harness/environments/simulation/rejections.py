@@ -34,7 +34,7 @@ class RefusedCallError(SimulationError, NotImplementedError):
             reason = f"it calls {call}"
             instead = f"{reason}; {instead}" if instead else reason
             call = library_call
-        message = f"{call} is refused in a simulated run"
+        message = f"{call} is rejected in a simulated run"
         if line:
             message += f" ({line})"
         if instead:
@@ -46,7 +46,7 @@ class DeadlockError(SimulationError):
     """The awaited result can never arrive, because no callback is ready and no timer is set."""
 
 
-def refuse(call: str, instead: str = "") -> NoReturn:
+def reject(call: str, instead: str = "") -> NoReturn:
     """Raise RefusedCallError. In a server, also end the run: the server may swallow the error and never become ready.
 
     Args:
@@ -57,8 +57,8 @@ def refuse(call: str, instead: str = "") -> NoReturn:
     process = CURRENT.get()
     if process is not None and process.state != "dead":
         loop = asyncio.get_running_loop()
-        assert isinstance(loop, RefusingLoop)
-        loop.refusal = loop.refusal or error
+        assert isinstance(loop, RejectingLoop)
+        loop.rejection = loop.rejection or error
         loop.stop()
     raise error
 
@@ -80,9 +80,9 @@ def find_caller(frame: FrameType | None) -> tuple[str, str]:
     return "", ""
 
 
-def _make_refusing_method(call: str, instead: str = "") -> Any:
+def _make_rejecting_method(call: str, instead: str = "") -> Any:
     def method(_self: object, *_arguments: object, **_keywords: object) -> Any:
-        refuse(call, instead)
+        reject(call, instead)
 
     method.__name__ = call.removeprefix("loop.")
     method.__qualname__ = method.__name__
@@ -93,35 +93,35 @@ def _make_refusing_method(call: str, instead: str = "") -> Any:
 _USE_STREAMS = "use asyncio.open_connection and asyncio.start_server"
 
 
-class RefusingLoop(asyncio.AbstractEventLoop):
-    """Refuses all event loop methods that would reach the real world.
+class RejectingLoop(asyncio.AbstractEventLoop):
+    """Rejects all event loop methods that would reach the real world.
 
     Attributes:
-        refusal: The first refused call or spin of a server, which ends the run.
+        rejection: The first refused call or spin of a server, which ends the run.
     """
 
-    refusal: SimulationError | None = None
+    rejection: SimulationError | None = None
 
-    add_reader = _make_refusing_method("loop.add_reader", _USE_STREAMS)
-    remove_reader = _make_refusing_method("loop.remove_reader", _USE_STREAMS)
-    add_writer = _make_refusing_method("loop.add_writer", _USE_STREAMS)
-    remove_writer = _make_refusing_method("loop.remove_writer", _USE_STREAMS)
-    sock_recv = _make_refusing_method("loop.sock_recv", _USE_STREAMS)
-    sock_recv_into = _make_refusing_method("loop.sock_recv_into", _USE_STREAMS)
-    sock_recvfrom = _make_refusing_method("loop.sock_recvfrom", _USE_STREAMS)
-    sock_recvfrom_into = _make_refusing_method("loop.sock_recvfrom_into", _USE_STREAMS)
-    sock_sendall = _make_refusing_method("loop.sock_sendall", _USE_STREAMS)
-    sock_sendto = _make_refusing_method("loop.sock_sendto", _USE_STREAMS)
-    sock_connect = _make_refusing_method("loop.sock_connect", _USE_STREAMS)
-    sock_accept = _make_refusing_method("loop.sock_accept", _USE_STREAMS)
-    sock_sendfile = _make_refusing_method("loop.sock_sendfile", _USE_STREAMS)
-    sendfile = _make_refusing_method("loop.sendfile", "write the bytes to the transport")
-    start_tls = _make_refusing_method("loop.start_tls", "simulated links are plain")
-    connect_accepted_socket = _make_refusing_method("loop.connect_accepted_socket", _USE_STREAMS)
-    create_unix_connection = _make_refusing_method("loop.create_unix_connection", _USE_STREAMS)
-    create_unix_server = _make_refusing_method("loop.create_unix_server", _USE_STREAMS)
-    connect_read_pipe = _make_refusing_method("loop.connect_read_pipe")
-    connect_write_pipe = _make_refusing_method("loop.connect_write_pipe")
-    subprocess_shell = _make_refusing_method("loop.subprocess_shell")
-    subprocess_exec = _make_refusing_method("loop.subprocess_exec")
-    set_default_executor = _make_refusing_method("loop.set_default_executor", "loop.run_in_executor runs inline")
+    add_reader = _make_rejecting_method("loop.add_reader", _USE_STREAMS)
+    remove_reader = _make_rejecting_method("loop.remove_reader", _USE_STREAMS)
+    add_writer = _make_rejecting_method("loop.add_writer", _USE_STREAMS)
+    remove_writer = _make_rejecting_method("loop.remove_writer", _USE_STREAMS)
+    sock_recv = _make_rejecting_method("loop.sock_recv", _USE_STREAMS)
+    sock_recv_into = _make_rejecting_method("loop.sock_recv_into", _USE_STREAMS)
+    sock_recvfrom = _make_rejecting_method("loop.sock_recvfrom", _USE_STREAMS)
+    sock_recvfrom_into = _make_rejecting_method("loop.sock_recvfrom_into", _USE_STREAMS)
+    sock_sendall = _make_rejecting_method("loop.sock_sendall", _USE_STREAMS)
+    sock_sendto = _make_rejecting_method("loop.sock_sendto", _USE_STREAMS)
+    sock_connect = _make_rejecting_method("loop.sock_connect", _USE_STREAMS)
+    sock_accept = _make_rejecting_method("loop.sock_accept", _USE_STREAMS)
+    sock_sendfile = _make_rejecting_method("loop.sock_sendfile", _USE_STREAMS)
+    sendfile = _make_rejecting_method("loop.sendfile", "write the bytes to the transport")
+    start_tls = _make_rejecting_method("loop.start_tls", "simulated links are plain")
+    connect_accepted_socket = _make_rejecting_method("loop.connect_accepted_socket", _USE_STREAMS)
+    create_unix_connection = _make_rejecting_method("loop.create_unix_connection", _USE_STREAMS)
+    create_unix_server = _make_rejecting_method("loop.create_unix_server", _USE_STREAMS)
+    connect_read_pipe = _make_rejecting_method("loop.connect_read_pipe")
+    connect_write_pipe = _make_rejecting_method("loop.connect_write_pipe")
+    subprocess_shell = _make_rejecting_method("loop.subprocess_shell")
+    subprocess_exec = _make_rejecting_method("loop.subprocess_exec")
+    set_default_executor = _make_rejecting_method("loop.set_default_executor", "loop.run_in_executor runs inline")
