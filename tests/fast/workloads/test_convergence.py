@@ -11,7 +11,7 @@ from splitbrain.history.op import FINAL_READS, NEMESIS
 from splitbrain.reports.counterexample.build import CounterexampleSources, build_counterexample
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from splitbrain.workloads.convergence import CONVERGE_S
-from tests.support.made_histories import Counterexample
+from tests.support.made_histories import Script
 from tests.support.oracle.rechecked import verify
 
 PLAN = {
@@ -84,7 +84,7 @@ def test_the_limit_for_a_recovery_sets_the_time(run_lagging, lag_s, limit_s, out
 @pytest.mark.parametrize(("model", "empty", "full"), [("eventual-set", [], [1]), ("eventual-counter", 0, 1)])
 @pytest.mark.parametrize(("n1_catches_up", "answer"), [(True, "unknown"), (False, "invalid")])
 def test_a_node_that_no_longer_answers_may_have_caught_up(model, empty, full, end, n1_catches_up, answer):
-    counterexample = Counterexample(model=model)
+    counterexample = Script(model=model)
     counterexample.event(0, "invoke", "add", 1)
     counterexample.event(0, "ok", "add", 1)
     counterexample.event(NEMESIS, "info", FINAL_READS)

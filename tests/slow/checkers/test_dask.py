@@ -12,7 +12,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import MonotonicReads, ReadYourWrites
 from tests.support.long_histories import check_json, without_measures, write_registers
-from tests.support.made_histories import Counterexample
+from tests.support.made_histories import Script
 
 
 @pytest.fixture(scope="module")
@@ -42,7 +42,7 @@ def cluster() -> Iterator[Any]:
 
 def make_history():
     """Two keys; the read of the second misses a write of its own session."""
-    counterexample = Counterexample()
+    counterexample = Script()
     counterexample.write(2, 7, (1, 7), key="j")
     counterexample.read(2, 7, (1, 7), key="j")
     for number in (1, 2, 3):

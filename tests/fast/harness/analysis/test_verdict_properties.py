@@ -28,7 +28,8 @@ from splitbrain.history.op import Op
 from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.campaigns import make_here
-from tests.support.recorded_runs import analyze, copy_recording, read_table
+from tests.support.recorded_runs import analyze as analyze_recording
+from tests.support.recorded_runs import copy_recording, read_table
 
 TABLE = read_table()
 
@@ -87,11 +88,11 @@ def test_exactly_what_was_proven_before_an_exemption_began_counts(seed, monkeypa
 )
 def test_an_exemption_covers_a_finding_only_if_it_began_by_its_proof(name, proven_ms, tmp_path, monkeypatch):
     run = copy_recording(name, tmp_path)
-    proven = list_counting(analyze(run))
+    proven = list_counting(analyze_recording(run))
     add_exemptions(monkeypatch, Exemption(reason="rain", effect="unclear", from_ns=proven_ms * 10**6 + 1))
-    assert list_counting(analyze(run)) == proven
+    assert list_counting(analyze_recording(run)) == proven
     add_exemptions(monkeypatch, Exemption(reason="snow", effect="unclear", from_ns=proven_ms * 10**6))
-    assert analyze(run).outcome == "untested"
+    assert analyze_recording(run).outcome == "untested"
 
 
 @dataclasses.dataclass
@@ -130,10 +131,10 @@ def test_the_order_of_exemptions_is_irrelevant(name, tmp_path, monkeypatch):
         effect = rng.choice(("expected", "unclear"))
         add_exemptions(monkeypatch, Exemption(reason=reason, effect=effect, from_ns=rng.choice((0, 7 * 10**9))))
     run = copy_recording(name, tmp_path)
-    result = analyze(run)
+    result = analyze_recording(run)
     monkeypatch.setattr(exemptions, "SOURCES", exemptions.SOURCES[::-1])
     monkeypatch.setattr(node_exemptions, "NODE_SOURCES", node_exemptions.NODE_SOURCES[::-1])
-    assert analyze(run) == result
+    assert analyze_recording(run) == result
 
 
 # ── evidence ─────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -164,7 +165,7 @@ def test_a_run_that_lacks_evidence_is_never_valid(remove, tmp_path):
     for name in TABLE:
         run = copy_recording(name, tmp_path / name)
         remove(run)
-        assert analyze(run).for_campaigns.outcome != "valid", name
+        assert analyze_recording(run).for_campaigns.outcome != "valid", name
 
 
 # ── commands ─────────────────────────────────────────────────────────────────────────────────────────────────────────

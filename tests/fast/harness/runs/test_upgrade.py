@@ -27,7 +27,7 @@ from splitbrain.plan import Plan
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.reports.counterexample.nodes import describe_versions
 from tests.support import idle_time
-from tests.support.made_histories import Counterexample
+from tests.support.made_histories import Script
 from tests.support.made_runs import result_of, stale_anomaly
 from tests.support.made_servers import make_servers
 
@@ -319,7 +319,7 @@ def test_a_new_version_that_also_exits_without_libfaketime_is_accused():
 
 def make_history(last_steps, *, serves=True):
     """A write, then an upgrade whose nodes get as far as `last_steps`, and a read that misses the write."""
-    counterexample = Counterexample()
+    counterexample = Script()
 
     def add(node, step, version=""):
         counterexample.event(NEMESIS, "info", UPGRADE, make_upgrade_event(node, step, version).value)
@@ -365,7 +365,7 @@ def test_a_run_must_show_that_every_node_ran_the_new_version(last_steps, sentenc
 
 
 def test_a_run_without_the_events_of_its_upgrade_shows_none():
-    counterexample = Counterexample()
+    counterexample = Script()
     counterexample.write(1, 7)
     assert describe_claim(counterexample.history()) == "The upgrade never reached n1, n2, n3."
 
@@ -387,7 +387,7 @@ def test_a_run_must_serve_while_the_versions_are_mixed():
 )
 def test_both_versions_must_serve_in_one_mix(serving, has_fault, tolerated):
     """`serving` has the nodes that accept writes before n1, n2 and n3 are replaced."""
-    counterexample = Counterexample()
+    counterexample = Script()
     for replaced, nodes in zip(NODES, serving, strict=True):
         for node in NODES * 6:
             outcome = "ok" if node in nodes else "fail"
